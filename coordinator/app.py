@@ -241,7 +241,7 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
         if page is not None:
             return page
         reply_error = NotFound(
-            "no such route; API paths look like /v1/kv/KEY, /v1/locks or /v1/services; "
+            f"no such route; {_similar_routes(request)}; "
             "see /docs or /openapi.json for the available routes"
         )
     elif error.status_code == 405:
@@ -258,6 +258,19 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
     if error.status_code == 405:
         answer.headers["allow"] = _allowed_methods(request)
     return answer
+
+
+def _similar_routes(request: Request) -> str:
+    """Describe the routes whose paths begin with the same two segments as the request's."""
+    start = request.scope["path"].split("/", 3)[:3]
+    routes = [
+        f"{min(route.methods)} {route.path_format}"
+        for route in request.app.router.routes
+        if getattr(route, "methods", None) and route.path.split("/", 3)[:3] == start
+    ]
+    if routes:
+        return f"similar routes are {', '.join(routes)}"
+    return "API paths look like /v1/kv/KEY, /v1/locks or /v1/services"
 
 
 def _allowed_methods(request: Request) -> str:

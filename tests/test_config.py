@@ -270,6 +270,7 @@ def test_a_wildcard_listener_warns_without_an_advertised_url() -> None:
     [
         ("allowed-hosts", "db.*,*db.example", "*,*.db.example,db.example:1"),
         ("allowed-origins", "db.example,*.example", "*,https://db.example,null"),
+        ("allowed-origins", "https://db.example/a.html,https://*.example", "https://db.example/"),
     ],
 )
 def test_a_host_or_origin_that_cannot_match_warns(flag: str, useless: str, useful: str) -> None:

@@ -129,6 +129,11 @@ WORDING = {
         "topic {} is full: consumer group {} has not yet processed its backlog, which starts at"
         " message {}"
     ),
+    "{}: needs topic:operate on the former patterns of consumer group {}, until a user who has it "
+    "rewinds the group": (
+        "{}: consumer group {} may still have messages from its former patterns, so this needs "
+        "topic:operate on them; ask a user with that permission to rewind the group"
+    ),
     # Membership and cluster discovery.
     "here members are added and removed by a vote": (
         "this command applies only to clusters with a shared log, not to Raft clusters"
@@ -200,6 +205,21 @@ WORDING = {
     " bytes; --quota-backend-bytes changes that": (
         "records: the sessions of {}, with their grants, waiters and instances, may use at most"
         " {} bytes; raise the limit with --quota-backend-bytes"
+    ),
+    "the keys under {} count in namespace {}, and would be deleted with {}: remove the quota of "
+    "that prefix first": (
+        "the keys under {} count toward namespace {}, and would be deleted along with {}: remove "
+        "the quota of the inner prefix first"
+    ),
+    "{} is the key prefix of namespace {}, whose keys must count in its usage: set the limits of "
+    "the prefix to 0 instead": (
+        "{} is the key prefix of namespace {}, so its keys must count toward that namespace: set "
+        "the limits of the prefix to 0 instead"
+    ),
+    "role {} would have more than {} permissions, as its ranges that reach beyond {} are split: "
+    "revoke some first": (
+        "role {} would have more than {} permissions after splitting the key ranges that extend "
+        "beyond {}: revoke some first"
     ),
     # Fields.
     "{}: an id is a number from 1 to 2**63 - 1": "{}: must be from 1 to 2**63 - 1",

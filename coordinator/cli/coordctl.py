@@ -17,7 +17,7 @@ import traceback
 from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
-from coordinator.cli import completion, errors, ignored_flags, output, past
+from coordinator.cli import completion, errors, examples, ignored_flags, output, past
 from coordinator.cli.access import api_key, auth, blame, certs, role, role_rule, user
 from coordinator.cli.cluster import (
     check,
@@ -37,7 +37,7 @@ from coordinator.cli.cluster import (
 from coordinator.cli.command import CommandSet, Context, Parser
 from coordinator.cli.domain_commands import DOMAIN_COMMANDS
 from coordinator.cli.domains import config, consumer, run, session
-from coordinator.cli.errors import BAD_CONNECTION, CommandError
+from coordinator.cli.errors import BAD_CONNECTION, CommandError, UsageError
 from coordinator.cli.global_flags import context_of
 from coordinator.cli.keys import kv, lease, txn, watch
 from coordinator.storage.errors import StorageError
@@ -123,14 +123,13 @@ def main(argv: Sequence[str] | None = None) -> int:
         context.prepare()
         return asyncio.run(_perform(context)) or 0
     except CommandError as error:
-        return _fail(str(error), error.status, words)
+        hint = _usage_hint(context) if context and isinstance(error, UsageError) else ""
+        return _fail(str(error), error.status, words, hint)
     except ConnectFailed as error:
         return _fail(errors.message_of(error), BAD_CONNECTION, words)
     except (CoordinatorError, StorageError) as error:
-        status = _fail(errors.message_of(error, words), errors.status_of(error), words)
-        if (hint := errors.hint(error)) and sys.stderr.isatty():
-            output.notify(hint)
-        return status
+        message = errors.message_of(error, words)
+        return _fail(message, errors.status_of(error), words, errors.hint(error))
     except BrokenPipeError:
         # The reader closed the pipe: exit silently by SIGPIPE, as other programs do.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -182,10 +181,20 @@ async def _run(context: Context) -> int | None:
     return status
 
 
-def _fail(message: str, status: int, words: list[str]) -> int:
+def _usage_hint(context: Context) -> str:
+    program = f"coordctl {getattr(context.flags, 'command_name', '')}".rstrip()
+    shown = [f"Example: {line}" for line in examples.of(program)[:1]]
+    return "\n".join([*shown, f"Quote an argument that contains spaces. See `{program} --help`."])
+
+
+def _fail(message: str, status: int, words: list[str], hint: str = "") -> int:
+    """Print an error; its hint only on a terminal, because scripts compare etcdctl's texts."""
     if "--debug" in words:
         output.notify(traceback.format_exc().rstrip())
     output.notify(f"Error: {' '.join(message.split())}")
+    if sys.stderr.isatty():
+        for line in hint.splitlines():
+            output.notify(line)
     return status
 
 

@@ -34,6 +34,13 @@ SDK_ADVICE = (
     ),
 )
 """Advice in the SDK's error messages, verbatim, and its equivalent for coordctl."""
+_ETCD_HINTS = {
+    "requested lease not found": (
+        "the lease has expired or never existed: `coordctl lease grant SECONDS` prints a new ID"
+    ),
+    "root user does not exist": "create it first with `coordctl user add root`",
+}
+"""The fixes that etcd's error texts do not name."""
 
 
 class CommandError(Exception):
@@ -100,7 +107,7 @@ def hint(error: Exception) -> str:
             "authentication is on: log in with --user NAME, or with COORDCTL_USER, "
             "COORDCTL_TOKEN or COORDCTL_API_KEY in the environment"
         )
-    return ""
+    return _ETCD_HINTS.get(str(error).removeprefix("etcdserver: "), "")
 
 
 def message_with_hint(error: Exception) -> str:

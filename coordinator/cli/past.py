@@ -74,7 +74,7 @@ async def _revision(context: Context, text: str) -> int:
     async with context.client() as client:
         result = await client.cluster.revision_at(moment)
     if not result.revision:
-        raise CommandError(f"at: the history does not reach back to {text}")
+        raise CommandError(f"at: the retained history starts after {text}")
     return result.revision
 
 

@@ -45,4 +45,4 @@ async def endpoints_of(
     if failures:
         raise CommandError(f"--discovery-srv: {failures[0]}")
     records = " or ".join(f"_{service}-ssl{suffix}._tcp.{domain}" for service in SERVICES)
-    raise CommandError(f"--discovery-srv: there are no SRV records {records}")
+    raise CommandError(f"--discovery-srv: there are no SRV records for {records}")

@@ -64,7 +64,7 @@ def pairs(words: list[str]) -> dict[str, str]:
     for word in words:
         name, equals, value = word.partition("=")
         if not equals or not name:
-            raise UsageError(f"bad pair {word!r}; expected NAME=VALUE")
+            raise UsageError(f"invalid pair {word!r}; expected NAME=VALUE")
         values[name] = value
     return values
 

@@ -57,6 +57,15 @@ def warnings(config: Config) -> list[str]:
         for origin in config.allowed_origins
         if "://" not in origin and origin not in ("*", "null")
     ]
+    texts += [
+        problem(
+            "allowed-origins",
+            origin,
+            "an origin cannot have a path or a wildcard; write SCHEME://HOST:PORT",
+        )
+        for origin in config.allowed_origins
+        if {"/", "*"} & set(origin.partition("://")[2].rstrip("/"))
+    ]
     return texts
 
 

@@ -54,7 +54,7 @@ def parse_token_setting(text: str) -> TokenSetting:
     """
     kind, *rest = [part.strip() for part in text.split(",")]
     if kind not in (JWT, SIMPLE):
-        raise ValueError("expected simple, or jwt followed by its options")
+        raise ValueError("expected `simple`, or `jwt` followed by its options")
     options: dict[str, list[str]] = {}
     for part in rest:
         name, equals, value = part.partition("=")

@@ -169,7 +169,9 @@ def check_invariants(membership: ChangedMembership) -> ChangedMembership:
         if member in config.voters:
             raise ConfChangeRefused(f"member {member} is both a learner and an incoming voter")
         if not progress[member].is_learner:
-            raise ConfChangeRefused(f"learner {member} is not marked as a learner in its progress")
+            raise ConfChangeRefused(
+                f"learner {member} is not marked as a learner in its progress record"
+            )
     if config.auto_leave and not config.is_joint:
         raise ConfChangeRefused("auto_leave requires a joint configuration")
     return membership

@@ -170,15 +170,15 @@ class Raft:
             message.from_ = self.id
         if IS_VOTE[kind]:
             if not message.term:
-                raise InvariantBroken(f"term should be set when sending {kind.name}")
+                raise InvariantBroken(f"term must be set when sending {kind.name}")
         elif message.term:
-            raise InvariantBroken(f"term should not be set when sending {kind.name}")
+            raise InvariantBroken(f"term must not be set when sending {kind.name}")
         elif not IS_TERMLESS[kind]:
             message.term = self.term
         if WAITS_FOR_APPEND[kind]:
             self.msgs_after_append.append(message)
         elif message.to == self.id:
-            raise InvariantBroken(f"{kind.name} must not be sent to its sender")
+            raise InvariantBroken(f"a member must not send {kind.name} to itself")
         else:
             self.msgs.append(message)
 

@@ -76,7 +76,7 @@ class Inflights:
         """
         window = self._window
         if len(window) == self.count_max or 0 < self.bytes_max <= self.bytes:
-            raise InvariantBroken("cannot add to a full window of inflight messages")
+            raise InvariantBroken("the window of in-flight messages is full")
         window.append((index, size))
         self.bytes += size
         return len(window) == self.count_max or 0 < self.bytes_max <= self.bytes

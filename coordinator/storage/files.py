@@ -186,7 +186,7 @@ def write_all(files: Files, fd: int, data: bytes, offset: int) -> None:
     while written < len(data):
         count = files.write(fd, data[written:], offset + written)
         if count <= 0:
-            raise OSError(errno.EIO, "a write made no progress")
+            raise OSError(errno.EIO, "the write system call wrote 0 bytes")
         written += count
 
 

@@ -232,7 +232,7 @@ def refuse_foreign(folder: Path) -> None:
         raise DirectoryForeign(f"{folder} is not a directory") from None
     if names and not any(name in _OWN_NAMES for name in names):
         raise DirectoryForeign(
-            f"{folder} is not empty and contains no Coordinator data (has {sorted(names)[0]!r}); "
+            f"{folder} is not empty and contains no Coordinator data (found {sorted(names)[0]!r}); "
             "choose an empty directory"
         )
 
@@ -250,9 +250,9 @@ def refuse_nested(path: str | os.PathLike[str]) -> None:
     is_used = os.path.exists(folder / _LOG / _IDENTITY) or os.path.exists(folder / _STATE)
     if not is_used and os.path.exists(folder.parent / _LOG / _IDENTITY):
         raise DirectoryForeign(
-            f"{folder} holds no member, but its parent {folder.parent} does. To start that member, "
-            f"use --data-dir {folder.parent}, or stop it and move its files into {folder}. To "
-            "create a new member, choose a directory elsewhere"
+            f"{folder} has no member data, but its parent {folder.parent} does. To start that "
+            f"member, use --data-dir {folder.parent}, or stop it and move its files into "
+            f"{folder}. To create a new member, choose a directory elsewhere"
         )
 
 

@@ -250,7 +250,7 @@ class _Scan:
         try:
             batches = record.decode_body(body)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise LogDamaged(path, offset, f"unknown content: {error}") from None
+            raise LogDamaged(path, offset, f"cannot decode the record: {error}") from None
         for batch in batches:
             problem = self.replay.apply(batch)
             if problem is not None:

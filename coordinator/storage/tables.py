@@ -127,7 +127,9 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
         is_intact = await _table_digest(connection, _META) == stored.tables[_META]
         # Stale digests must not match: if they do, only the index has changed (see the module).
         if is_intact != is_current or (_INDEX not in facts and stored.index):
-            raise MetadataDamaged(f"{path} is damaged: its metadata was altered; {REMEDY}")
+            raise MetadataDamaged(
+                f"{path} is damaged: its metadata does not match its checksum; {REMEDY}"
+            )
     if not is_current:
         return
     damaged = []

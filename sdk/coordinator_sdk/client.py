@@ -72,7 +72,7 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
         if not isinstance(entry, str):
             raise InvalidRequest(
                 f"endpoint: expected a URL, got {mask_url(repr(entry))}; pass multiple URLs as "
-                "separate arguments",
+                f"separate arguments, each in the form {DEFAULT_ENDPOINT}",
                 field="endpoint",
             )
     urls = [url for entry in given for url in entry.split(",") if url.strip()]

@@ -358,7 +358,7 @@ def _instance_at(host: str, service: str) -> Instance:
         return Instance("", service, host, 0, parts.hostname, parts.port or 0)
     except ValueError:
         raise InvalidRequest(
-            f"hosts: expected hosts such as 'db1:5432', got {host!r}", field="hosts"
+            f"hosts: expected addresses such as 'db1:5432', got {host!r}", field="hosts"
         ) from None
 
 

@@ -349,7 +349,8 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         )
 
         def serve(function: FunctionT) -> FunctionT:
-            self._register(definition, Work(function, is_async=True), ttl, time_limit)
+            work = Work(function, is_async=True, argument="function")
+            self._register(definition, work, ttl, time_limit)
             return function
 
         return serve

@@ -8,7 +8,6 @@ import pytest
 import coordinator
 from coordinator.api.error_wording import WORDING, current_wording
 from coordinator_sdk import Client, LimitDiffers
-from tests.support.member import running
 
 
 def test_every_stored_text_is_still_in_the_source() -> None:
@@ -37,9 +36,10 @@ def test_a_name_that_quotes_a_stored_text_is_unchanged() -> None:
     assert current_wording(message) == message
 
 
-async def test_a_client_gets_the_current_wording_and_the_details(tmp_path: Path) -> None:
-    async with running(tmp_path) as member, Client(member.url) as client:
-        async with client.locks.semaphore("pool", limit=2):
-            with pytest.raises(LimitDiffers, match="pass the same limit in every client") as raised:
-                await client.locks.semaphore("pool", limit=3).acquire()
-        assert raised.value.details["limit"] == 2
+async def test_a_client_gets_the_current_wording_and_the_details(
+    coordinator_client: Client,
+) -> None:
+    async with coordinator_client.locks.semaphore("pool", limit=2):
+        with pytest.raises(LimitDiffers, match="pass the same limit in every client") as raised:
+            await coordinator_client.locks.semaphore("pool", limit=3).acquire()
+    assert raised.value.details["limit"] == 2

@@ -186,7 +186,7 @@ async def test_endpoints_come_from_srv_records() -> None:
     assert both == ["https://a:1", "http://b:2"]
     safe = await srv.endpoints_of("x", "", allow_insecure=False, resolver=names)
     assert safe == ["https://a:1"]
-    with pytest.raises(CommandError, match="no SRV records _coordinator-client-ssl-east"):
+    with pytest.raises(CommandError, match="no SRV records for _coordinator-client-ssl-east"):
         await srv.endpoints_of("x", "east", allow_insecure=True, resolver=names)
 
 

@@ -114,7 +114,7 @@ def test_the_probe_flag_is_parsed(text: str, probe: object) -> None:
     words = ["service", "register", "web", "[::1]:80", "--probe", text, "--every", "7s"]
     flags = coordctl.build_parser().parse_args(words)
     if probe is None:
-        with pytest.raises(CommandError, match="bad probe 'ping'; expected http:/healthz"):
+        with pytest.raises(CommandError, match="invalid probe 'ping'; expected http:/healthz"):
             probe_of(flags)
     else:
         assert probe_of(flags) == probe
@@ -258,7 +258,7 @@ def test_the_drain_time_matches_the_sdks() -> None:
     [
         (("web", "--port", "80"), "then -- and the command"),
         (("web", "--", "true"), "needs --port"),
-        (("web", "--port", "70000", "--", "true"), "port: must be from 1 to 65535"),
+        (("web", "--port", "70000", "--", "true"), "port: must be an integer from 1 to 65535"),
         (("web", "--port", "80", "--drain", "soon", "--", "true"), "'soon' is not a duration"),
     ],
 )

@@ -35,7 +35,7 @@ async def test_only_a_full_disk_prevents_the_restart(
             for number in range(9):
                 await client.kv.put(str(number), bytes(300_000))
         assert (await client.cluster.status()).alarms == ["NOSPACE"]
-        assert "exited with 3" in (await asyncio.to_thread(Ctl(url).run, *words)).stderr
+        assert "exited with status 3" in (await asyncio.to_thread(Ctl(url).run, *words)).stderr
         monkeypatch.setattr(Node, "is_disk_full", True)
         async with asyncio.timeout(PATIENCE_SECONDS):
             while not any(each.member for each in await client.cluster.findings()):  # noqa: ASYNC110

@@ -79,7 +79,7 @@ def test_only_an_existing_member_starts_inside_the_data_of_another(
             command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=40
         )
         assert done.returncode == 1
-        assert f"holds no member, but its parent {tmp_path} does" in done.stderr
+        assert f"has no member data, but its parent {tmp_path} does" in done.stderr
         assert list(data.glob("*")) == []
         data.mkdir(exist_ok=True)
     assert coordctl.main(["snapshot", "restore", backup, "--data-dir", str(data)]) == 0

@@ -283,9 +283,9 @@ def test_messages_are_checked_before_they_are_sent() -> None:
     """A message with a term where none belongs, without a required term, or addressed to its sender
     is an error."""
     raft = lead(RaftMember(1, storage_of())).node.raft
-    with pytest.raises(InvariantBroken, match="should be set"):
+    with pytest.raises(InvariantBroken, match="must be set"):
         raft.send(Message(MessageType.MSG_VOTE, 2))
-    with pytest.raises(InvariantBroken, match="should not be set"):
+    with pytest.raises(InvariantBroken, match="must not be set"):
         raft.send(Message(APP, 2, term=1))
     with pytest.raises(InvariantBroken, match="sender"):
         raft.send(Message(MessageType.MSG_HEARTBEAT, 1))

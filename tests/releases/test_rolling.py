@@ -69,7 +69,7 @@ async def test_a_command_upgrades_a_cluster_under_load(
         ctl = Ctl(cluster.url)
         failed = await asyncio.to_thread(ctl.run, "upgrade", "--restart", "exit 3")
         assert failed.returncode == 1
-        assert "exited with 3; no other member was restarted" in failed.stderr
+        assert "exited with status 3; no other member was restarted" in failed.stderr
         with restarting(cluster, tmp_path) as restarted:
             async with Load(cluster.url) as load:
                 await load.until_acknowledged(100)
@@ -88,7 +88,7 @@ async def test_a_command_upgrades_a_cluster_under_load(
             wrong = ("--to", "9.9.9", "--restart", COMMAND)
             late = await asyncio.to_thread(ctl.run, "upgrade", *wrong)
             assert late.returncode == 1
-            assert f"restarted with {__version__} instead of 9.9.9" in late.stderr
+            assert f"restarted with version {__version__} instead of 9.9.9" in late.stderr
             assert len(restarted) == 4
     except BaseException as error:
         error.add_note(cluster.output())

@@ -1,6 +1,7 @@
 """Common mistakes are harmless, and their messages name the cause and the fix."""
 
 import asyncio
+import functools
 import inspect
 import socket
 import subprocess
@@ -10,10 +11,12 @@ from typing import Any
 
 import httpx
 import pytest
+import websockets
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
-from coordinator_sdk import Client, LockLost, NotHeld
+from coordinator.cli import coordctl
+from coordinator_sdk import Client, InvalidRequest, LockLost, NotHeld
 from coordinator_sdk.config import Configuration
 from coordinator_sdk.schedules import Schedules
 from coordinator_sdk.services import Services
@@ -159,3 +162,92 @@ def test_an_http_request_without_a_session_is_explained(coordinator_server: Any)
     url = f"{coordinator_server.url}/v1/locks/a/acquire"
     assert "POST /v1/sessions" in httpx.post(url, json={"owner": "a"}, trust_env=False).text
     assert "send a JSON object" in httpx.post(url, trust_env=False).text
+
+
+def test_a_guessed_route_lists_similar_ones(coordinator_server: Any) -> None:
+    response = httpx.post(f"{coordinator_server.url}/v1/topics/a/publish", trust_env=False)
+    assert response.status_code == 404
+    assert "POST /v1/topics/{topic}/messages" in response.text
+    assert "/v1/locks" not in response.text
+
+
+def test_a_handler_without_a_parameter_is_reported_when_it_is_declared(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async def tick() -> None: ...
+
+    @functools.wraps(tick)
+    async def adapted(message: Any) -> None: ...
+
+    handler: Any = Client().topics.handler
+    handler("orders", group="a")(adapted)
+    assert not caplog.text
+    handler("orders", group="b")(tick)
+    assert "tick will fail on every call: define it with exactly one" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"leader_only": [print]}, "^leader_only: builtins.print is not asynchronous"),
+        ({"once": [print]}, "^once: builtins.print is not asynchronous"),
+        ({"port": "8001"}, "^port: must be an integer"),
+        ({"check": "/health"}, r"^check: .* pass a function that requests it"),
+    ],
+)
+def test_a_wrong_option_of_an_application_is_named(options: Any, message: str) -> None:
+    with pytest.raises(InvalidRequest, match=message):
+        coordinated(service="orders", **{"port": 8001} | options)
+
+
+async def test_a_guessed_attribute_of_a_lock_or_an_application_is_explained(
+    coordinator_client: Any,
+) -> None:
+    async with coordinator_client.locks.lock("a") as lock:
+        with pytest.raises(AttributeError, match="'unlock': choose from .*release"):
+            lock.unlock()
+    orders: Any = coordinated(service="orders", port=8001)
+    with pytest.raises(AttributeError, match="use its client"):
+        orders.kv.get("a")
+
+
+@pytest.mark.parametrize("tls", [True, "ca.pem"])
+async def test_tls_settings_of_another_type_are_rejected(tls: Any, foreign_port: int) -> None:
+    with pytest.raises(InvalidRequest, match=r"tls: expected TLS\(ca="):
+        async with Client(f"https://127.0.0.1:{foreign_port}", tls=tls):
+            pass
+
+
+async def test_mistakes_with_a_plain_websocket_are_explained(
+    coordinator_server: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    connect: Any = functools.partial(websockets.connect, proxy=None)
+    url, request = coordinator_server.url.replace("http", "ws"), '{"id": 1, "op": "subscribe"}'
+    async with connect(f"{url}/v1/ws") as connection:
+        await connection.send(request)
+        await connection.wait_closed()
+        assert connection.close_reason.endswith("subprotocol coordinator.v2.json")
+    async with connect(f"{url}/v1/ws", subprotocols=["coordinator.v2.json"]) as connection:
+        await connection.send(request)
+        assert "did you mean 'topics.subscribe'" in await connection.recv()
+    with pytest.raises(websockets.InvalidStatus):
+        await connect(f"{url}/v1/topics/a/subscribe", origin=coordinator_server.url)
+    assert "open the WebSocket at the path /v1/ws" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("topic publish a hello world", "Quote an argument"),
+        ("lease grant 10s", "Example: coordctl lease grant"),
+        ("put a b --lease 60", "coordctl lease grant SECONDS"),
+        ("auth enable", "coordctl user add root"),
+    ],
+)
+def test_coordctl_adds_hints_only_on_a_terminal(
+    line: str, hint: str, coordinator_server: Any, capsys: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for is_terminal in (False, True):
+        monkeypatch.setattr(sys.stderr, "isatty", functools.partial(bool, is_terminal))
+        assert coordctl.main(["--endpoints", coordinator_server.url, *line.split()]) != 0
+        assert (hint in capsys.readouterr().err) == is_terminal

@@ -131,7 +131,7 @@ class OriginCheck:
             )
         for origin in origins:
             if not (self.allows(origin) or is_same_origin(origin, host, is_tls=is_tls)):
-                self._warn(origin)
+                self.warn(origin, "add it to --allowed-origins")
                 return PermissionDenied(
                     f"origin: a page from {origin[:200]!r} may not use this member; allow it with "
                     "--allowed-origins",
@@ -142,13 +142,13 @@ class OriginCheck:
     def note_read(self, origin: str, host: str) -> None:
         """Warn of a page that sends a safe request, but whose browser will hide the response."""
         if not (origin in self.shares_with or is_same_host(origin, host) or self.is_member(origin)):
-            self._warn(origin)
+            self.warn(origin, "add it to --allowed-origins")
 
-    def _warn(self, origin: str) -> None:
-        """Log a rejected origin, because browsers do not show the reason to the page."""
+    def warn(self, origin: str, advice: str) -> None:
+        """Log a rejected page, because browsers do not show the reason to the page."""
         if time.monotonic() >= self._warn_at:
             self._warn_at = time.monotonic() + WARN_EVERY_SECONDS
-            _log.warning("a page from %r was rejected; name it in --allowed-origins", origin[:200])
+            _log.warning("a page from %r was rejected; %s", origin[:200], advice)
 
     def allows(self, origin: str) -> bool:
         """Return whether pages of an origin are allowed, whichever host they request."""

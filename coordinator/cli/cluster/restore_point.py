@@ -96,7 +96,7 @@ def _covering(backups: list[BackupHistory], when: str) -> list[tuple[BackupHisto
         if candidates := [(backup, int(when)) for backup in backups if backup.has(int(when))]:
             return candidates
         ranges = ", ".join(_revisions(backup) for backup in backups)
-        raise CommandError(f"--to: no backup has revision {when}; they cover {ranges}")
+        raise CommandError(f"--to: no backup has revision {when}; the backups cover {ranges}")
     moment_ms = round(moment_of(when, time.time(), "--to") * 1000)
     revisions = ((backup, backup.revision_at(moment_ms)) for backup in backups)
     if candidates := [(backup, revision) for backup, revision in revisions if backup.has(revision)]:

@@ -224,8 +224,8 @@ class _Upgrade:
             await asyncio.sleep(POLL_SECONDS)
         if status.version != flags.to:
             raise CommandError(
-                f"{name} restarted with {status.version} instead of {flags.to}: install that "
-                f"release on its machine, or choose another with --to; {AGAIN}"
+                f"{name} restarted with version {status.version} instead of {flags.to}: install "
+                f"that release on its machine, or choose another with --to; {AGAIN}"
             )
         await self.require_health()
         self._say(f"{name} is serving with {status.version}")
@@ -290,6 +290,6 @@ class _Upgrade:
                 process.terminate()
         if status:
             raise CommandError(
-                f"the command for {name} exited with {status}; no other member was restarted. "
-                f"Fix it; {AGAIN}"
+                f"the command for {name} exited with status {status}; no other member was "
+                f"restarted. Fix it; {AGAIN}"
             )

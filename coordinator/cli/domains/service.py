@@ -123,7 +123,7 @@ def probe_of(flags: Namespace) -> Http | Tcp | Grpc | None:
         return Grpc(target, **timing)
     if flags.probe != "tcp":
         rule = "expected http:/healthz, https:/healthz, tcp or grpc:NAME"
-        raise UsageError(f"bad probe {flags.probe!r}; {rule}")
+        raise UsageError(f"invalid probe {flags.probe!r}; {rule}")
     return Tcp(**timing)
 
 
@@ -187,7 +187,7 @@ def split_address(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     is_port = port.isascii() and port.isdigit() and int(port) < 65_536
     if not host or not is_port or "/" in host or (":" in host and host[0] + host[-1] != "[]"):
-        raise UsageError(f"bad address {text!r}; expected host:port, such as 10.0.0.5:8080")
+        raise UsageError(f"invalid address {text!r}; expected host:port, such as 10.0.0.5:8080")
     return host.strip("[]"), int(port)
 
 

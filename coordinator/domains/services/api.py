@@ -70,7 +70,7 @@ def _check_set_status(request: ServiceSetStatus) -> None:
     check_choice("status", request.status, (PASSING, DRAINING) if request.host_drain else STATUSES)
     check_report(request.report)
     if request.report is not None and not request.session:
-        raise invalid("report", "requires the session of the instance")
+        raise invalid("report", "requires the session that registered the instance")
     if request.host_drain and request.session:
         raise invalid(
             "host_drain", "cannot be combined with session; only an operator can drain a host"

@@ -118,7 +118,7 @@ class EtcdLog:
             await self._client.call("KV/Txn", transaction)
             answer = await self._client.call("KV/Range", {"key": about})
         if not answer.kvs:
-            raise LogRewound("etcd does not have the data that was just written")
+            raise LogRewound("the data that was just written is missing from etcd")
         facts = msgspec.json.decode(answer.kvs[0].value, type=ClusterFacts)
         if facts.format > FORMAT:
             raise LogRefused("the log in etcd was created by a newer release of Coordinator")

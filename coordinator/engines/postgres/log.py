@@ -256,7 +256,7 @@ class PostgresLog:
                 self._read_bytes = min(nbytes * 2, READ_BYTES)
         first = self._first_row(rows, newest, self._follower)
         if first["trimmed"] > after:
-            raise LogTrimmed(f"the log was trimmed up to {first['trimmed']}")
+            raise LogTrimmed(f"the log was trimmed up to position {first['trimmed']}")
         batches = [
             LoggedBatch(row["position"], row["name"], row["seen"], row["data"])
             for row in rows

@@ -50,7 +50,7 @@ def problem_of_caller(hello: PeerHello, own: PeerHello) -> str:
     if problem := format_problem(hello):
         return problem
     if hello.purpose not in list(Purpose):
-        return f"purpose {hello.purpose} is not known here"
+        return f"unknown connection purpose {hello.purpose}"
     if hello.target and hello.target != own.member:
         return f"this is member {own.member:x}, not {hello.target:x}"
     if hello.purpose == Purpose.INQUIRY:

@@ -200,7 +200,7 @@ class IncomingSnapshot:
             raise ProtocolViolation("received a frame after the end of a snapshot")
         elif kind == Kind.CHUNK:
             if len(self._queue) >= self._limits.chunks_in_flight_max:
-                raise ProtocolViolation("more snapshot chunks in flight than allowed")
+                raise ProtocolViolation("the sender has too many snapshot chunks in flight")
             self._queue.append(body)
             self._queued_bytes += len(body)
             self._received += 1

@@ -201,7 +201,8 @@ class CertificateFolder:
                 raise CannotMake(
                     f"an old CA has issued a certificate to {each.subject.rfc4514_string()}. It "
                     "will not be renewed, but stays valid until you finish the rotation with "
-                    f"`certs renew` and `certs drop-ca`. {REVOKED} lists those of the new CA"
+                    f"`certs renew` and `certs drop-ca`. {REVOKED} lists only the new CA's "
+                    "certificates"
                 )
 
     def new_authorities(self, days: int) -> list[str]:
@@ -235,7 +236,7 @@ class CertificateFolder:
         issuers = {authority.certificate.subject for authority in newest.values()}
         for name in self._leaf_names():
             if x509.load_pem_x509_certificate(self._read(f"{name}.pem")).issuer not in issuers:
-                raise CannotMake(f"{name}.pem was issued by an old authority: renew it first")
+                raise CannotMake(f"{name}.pem was issued by an old CA: renew it first")
         old = {each.subject for each in self._certificates(f"{AUTHORITY}.pem")} - issuers
         if old:  # Their lists would expire one day, and raise an alert.
             self._write_lists([crl for crl in self._lists() if crl.issuer not in old])

@@ -247,7 +247,7 @@ class SnapshotReceiver:
             or message.from_ != member
             or message.snapshot is None
         ):
-            raise ArchiveDamaged("the snapshot's header is not a MSG_SNAP from its sender")
+            raise ArchiveDamaged("the snapshot's header has the wrong message type or sender")
         previous = self._current
         if previous is not None and previous.is_complete:
             raise StorageError("another snapshot is being installed")
@@ -319,7 +319,7 @@ class _PendingSnapshot:
         if header is not None:
             index = header.fact("applied_index")
             if not isinstance(index, int) or index <= self._receiver._applied_index():
-                raise StorageError(f"the state at index {index} is already present")
+                raise StorageError(f"the snapshot is not needed: index {index} is already applied")
 
     async def finish(self) -> None:
         """Complete the snapshot; return once it is installed or found unnecessary.

@@ -77,7 +77,7 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
     """Answer the first request of a connection, which has to be a greeting."""
     try:
         if type(request.body) is not Hello:
-            raise InvalidRequest("the first request must be a hello", field="operation")
+            raise InvalidRequest("the first request must be `hello`", field="operation")
         if STANDBY in request.body.features:
             _check(connection, request.body)
             _stand_by(connection, request.id)

@@ -58,10 +58,12 @@ def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) ->
         CoordinatorError: The upgrade is refused.
     """
     path, _, query = request.path.partition("?")
-    if path != WEBSOCKET_PATH:
-        raise NotFound(f"The WebSocket is at {WEBSOCKET_PATH}.")
     headers, origin_check = request.headers, serving.origin_check
     origins, is_tls = headers.get_all("Origin"), connection.tls is not None
+    if path != WEBSOCKET_PATH:
+        if origins:
+            origin_check.warn(origins[0], f"open the WebSocket at the path {WEBSOCKET_PATH}")
+        raise NotFound(f"The WebSocket is at {WEBSOCKET_PATH}.")
     refusal = origin_check.refusal(headers.get_all("Host"), origins, is_tls=is_tls)
     if refusal is not None:
         raise refusal

@@ -183,8 +183,9 @@ class NamedCodec:
         kind = self._params.kinds.get(name)
         if kind is None:
             name = name[:80]
-            similar = get_close_matches(name, self._params.kinds, 1, 0.8)
-            hint = f"; did you mean {similar[0]!r}?" if similar else ""
+            similar = [each for each in self._params.kinds if each.endswith(f".{name}")]
+            similar = similar or get_close_matches(name, self._params.kinds, 1, 0.8)
+            hint = f"; did you mean {' or '.join(map(repr, similar))}?" if similar else ""
             raise UnknownOperation(f"unknown operation {name!r}{hint}", operation=name)
         if not isinstance(params, dict | None):
             raise invalid("params", "must be an object")

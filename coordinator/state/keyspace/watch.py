@@ -309,7 +309,7 @@ class WatchHub:
         """
         streams = self._sinks.setdefault(sink, {})
         if stream in streams:
-            raise InvalidRequest(f"stream {stream} is in use", field="stream")
+            raise InvalidRequest(f"stream ID {stream} is already in use", field="stream")
         span = Span(op.space, op.key or FROM_KEY, op.range_end)
         variant = WatchFilter(op.no_put, op.no_delete, op.prev_kv, accept)
         start = op.start_revision if op.start_revision > 0 else self.latest + 1

@@ -123,9 +123,12 @@ def health_check(check: Any, every: Any, failures: Any, successes: Any = 1) -> H
     if inspect.iscoroutine(check):
         check.close()
     if not callable(check):
-        raise InvalidRequest(
-            f"check: expected a function, got {check!r}; pass it without calling it", field="check"
+        advice = (
+            "to check a URL, pass a function that requests it"
+            if isinstance(check, str)
+            else "pass it without calling it"
         )
+        raise InvalidRequest(f"check: expected a function, got {check!r}; {advice}", field="check")
     try:
         inspect.signature(check).bind()
     except TypeError:

@@ -56,7 +56,7 @@ class AsyncOnly:
             """Python looks this method up before it calls ``__enter__``."""
 
 
-class WarnsIfUnused(AsyncOnly):
+class WarnsIfUnused(AsyncOnly, ExplainsAttributes):
     """Base of objects that do nothing until they are awaited, entered or iterated over."""
 
     _may_be_kept: ClassVar[bool] = True

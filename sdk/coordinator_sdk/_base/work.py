@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import logging
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -16,6 +17,8 @@ from weakref import WeakKeyDictionary
 from ..errors import InvalidRequest, WouldDeadlock
 from .arguments import check_non_negative_int
 
+_log = logging.getLogger("coordinator_sdk")
+
 ERROR_CHARACTERS_MAX = 1000
 
 
@@ -25,6 +28,7 @@ class Work:
     Args:
         function: The user's function.
         is_async: Whether it must be asynchronous; otherwise it must not be.
+        argument: The argument in which the user passed it, for messages.
 
     Attributes:
         name: Its qualified name, for messages.
@@ -33,29 +37,38 @@ class Work:
         InvalidRequest: The function is unsuitable; the error says why.
     """
 
-    def __init__(self, function: Any, *, is_async: bool) -> None:
+    def __init__(self, function: Any, *, is_async: bool, argument: str = "work") -> None:
+        self._argument = argument
         if inspect.iscoroutine(function):
             function.close()
-            raise _invalid_work(
+            raise self._invalid(
                 f"got the coroutine {function.__name__}(): pass the function itself, without "
-                "parentheses; it is called only where the job runs"
+                "parentheses"
             )
         if not callable(function):
-            raise _invalid_work(f"expected a function, got {function!r}")
+            raise self._invalid(f"expected a function, got {function!r}")
         self.name: str = _name_of(function)
         self._function = function
         if is_async and not may_be_async(function):
-            raise _invalid_work(
+            raise self._invalid(
                 f"{self.name} is not asynchronous, and would block the event loop: define it with "
                 f"`async def`, or pass `lambda: asyncio.to_thread({self.name.split('.')[-1]})`"
             )
         self._is_async = is_async
         if not is_async and is_coroutine_function(function):
             raise self._asynchronous_error()
-        self._takes_run = _takes_run(function, self.name)
+        self._takes_run = not _accepts(function, 0)
+        if self._takes_run and not _accepts(function, 1):
+            raise self._invalid(
+                f"{self.name}{inspect.signature(function)} needs more than one argument: it can "
+                "receive only the run; bind the other arguments with `functools.partial`"
+            )
+
+    def _invalid(self, why: str) -> InvalidRequest:
+        return InvalidRequest(f"{self._argument}: {why}", field="work")
 
     def _asynchronous_error(self) -> InvalidRequest:
-        return _invalid_work(
+        return self._invalid(
             f"{self.name} is asynchronous: use `coordinator_sdk.Client`, or pass "
             f"`lambda: asyncio.run({self.name.split('.')[-1]}())`"
         )
@@ -80,7 +93,7 @@ class Work:
         """
         awaitable = self.call(run)
         if not isinstance(awaitable, Awaitable):
-            raise _invalid_work(
+            raise self._invalid(
                 f"{self.name} returned {type(awaitable).__name__}, which cannot be awaited: it "
                 "must return a coroutine, such as `asyncio.to_thread(function)`"
             )
@@ -188,7 +201,7 @@ async def call_function(function: Callable[[], object], name: str) -> object:
 
 
 def check_function(function: object, *, is_async: bool) -> None:
-    """Check that a handler is callable, and asynchronous or not as required.
+    """Check that a function is callable, and asynchronous or not as required.
 
     Raises:
         InvalidRequest: It is not.
@@ -208,6 +221,20 @@ def check_function(function: object, *, is_async: bool) -> None:
         )
 
 
+def check_handler(function: Callable[..., Any], *, is_async: bool) -> None:
+    """Like `check_function`, and log an error if the function cannot receive a message.
+
+    That is not an exception, because a decorator may declare an inexact signature.
+    """
+    check_function(function, is_async=is_async)
+    if not _accepts(function, 1, follow_wrapped=False):
+        _log.error(
+            "handler %s will fail on every call: define it with exactly one required parameter, "
+            "which receives the message",
+            _name_of(function),
+        )
+
+
 def check_workers(workers: int) -> None:
     """Check that the number of workers is a positive integer.
 
@@ -223,10 +250,6 @@ def error_text(error: BaseException) -> str:
     """Format an exception as short, printable text for the cluster to store."""
     text = f"{type(error).__name__}: {error}"[:ERROR_CHARACTERS_MAX]
     return "".join(c if c.isprintable() or c in "\t\n" else "?" for c in text)
-
-
-def _invalid_work(why: str) -> InvalidRequest:
-    return InvalidRequest(f"work: {why}", field="work")
 
 
 def _without_partials(function: Any) -> Any:
@@ -269,22 +292,17 @@ def may_be_async(function: Any) -> bool:
     )
 
 
-def _takes_run(function: Callable[..., Any], name: str) -> bool:
-    """Return whether a function requires one argument, the run."""
+def _accepts(function: Callable[..., Any], count: int, *, follow_wrapped: bool = True) -> bool:
+    """Return whether a function may be called with that many positional arguments."""
     try:
-        signature = inspect.signature(function)
+        signature = inspect.signature(function, follow_wrapped=follow_wrapped)
     except (TypeError, ValueError):  # a built-in function may have no signature
+        return True
+    try:
+        signature.bind(*range(count))
+    except TypeError:
         return False
-    for arguments in ((), (None,)):
-        try:
-            signature.bind(*arguments)
-        except TypeError:
-            continue
-        return bool(arguments)
-    raise _invalid_work(
-        f"{name}{signature} needs more than one argument: it can receive only the run; bind the "
-        "other arguments with `functools.partial`"
-    )
+    return True
 
 
 class _EnclosingJobs:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._base.work import Work, check_function
+from .._base.work import Work, check_handler
 from .._workers.slot import run_in_thread
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def run_on_schedule(
     """
 
     def decorate(function: FunctionT) -> FunctionT:
-        work = Work(function, is_async=False)
+        work = Work(function, is_async=False, argument="function")
 
         async def call(run: Any) -> None:
             await run_in_thread(partial(work.call, wrap(run)), run.name)
@@ -57,5 +57,5 @@ def threaded_handler(
     function: Callable[[Any], object], wrap: Callable[[Any], Any]
 ) -> Callable[[Any], Awaitable[None]]:
     """Make a synchronous handler fit for `Consumer.handle`."""
-    check_function(function, is_async=False)
+    check_handler(function, is_async=False)
     return lambda message: run_in_thread(partial(function, wrap(message)), "coordinator-handler")

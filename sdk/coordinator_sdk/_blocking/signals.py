@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from .. import signals as _signals
 from .._base.arguments import check_seconds
-from .._base.work import check_function, check_workers
+from .._base.work import check_handler, check_workers
 from .._workers import sigterm
 from .._workers.slot import CallerMark
 from ..protocol.signals import TopicSignal
@@ -59,7 +59,7 @@ class Questions(SyncStream[Question]):
     ) -> None:
         """See the asynchronous method."""
         check_workers(workers)
-        check_function(function, is_async=False)
+        check_handler(function, is_async=False)
         limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
         reading = Lock()
 

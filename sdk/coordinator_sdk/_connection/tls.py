@@ -88,6 +88,12 @@ class Trust:
         """
         if not endpoint.secure:
             return None
+        if not hasattr(self._tls, "ca"):
+            raise InvalidRequest(
+                f"tls: expected TLS(ca=...), got {type(self._tls).__name__}; omit it to trust the "
+                "system's certificate authorities",
+                field="tls",
+            )
         stamp: Stamp = ()
         try:
             stamp = self._read_stamp()

@@ -240,7 +240,7 @@ class Cache(WarnsIfUnused):
         if service not in self._scope.services:
             covered = ", ".join(self._scope.services) or "none"
             raise InvalidRequest(
-                f"service: this copy does not include {service!r}; add it to services= (cached "
+                f"service: this cache does not include {service!r}; add it to services= (cached "
                 f"services: {covered})",
                 field="service",
             )
@@ -443,7 +443,9 @@ class Cache(WarnsIfUnused):
         cluster = link.conversation.cluster
         is_new_cluster = self._cluster not in (0, cluster)
         if is_leaderless and revision <= (_FIRST_REVISION if is_new_cluster else copy.revision):
-            raise NoLeader("the current member has no leader, and no data newer than the copy")
+            raise NoLeader(
+                "the current member has no leader, and its data is not newer than the cache"
+            )
         if is_new_cluster:
             self.restarts += 1
             _log.warning(

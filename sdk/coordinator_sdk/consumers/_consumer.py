@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from .._base.arguments import to_seconds
 from .._base.unused_warnings import WarnsIfUnused
-from .._base.work import check_function, check_workers, error_text
+from .._base.work import check_handler, check_workers, error_text
 from .._connection.calls import LEAVE_SECONDS, note_failure
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
@@ -274,7 +274,7 @@ class Consumer(WarnsIfUnused):
             InvalidRequest: The function is not asynchronous.
         """
         check_workers(workers)
-        check_function(function, is_async=True)
+        check_handler(function, is_async=True)
         self._creation_site = None
         await self._worker.serve(partial(self._handle_next, function), workers)
         await self._end_of_items()

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from ..errors import CoordinatorError, InvalidRequest, UnknownOperation
-from .frames import SUBPROTOCOL_JSON, SUBPROTOCOL_MSGPACK, Header, Item
+from .frames import SUBPROTOCOL_JSON, SUBPROTOCOL_MSGPACK, SUBPROTOCOL_NAMED, Header, Item
 from .shapes import INT64_MAX, shape_of
 
 if TYPE_CHECKING:
@@ -351,6 +351,12 @@ class RequestDecoder:
         )
         if self._decode_whole is not None:  # MessagePack
             raise broken
+        if (data[:1] == "{") if isinstance(data, str) else (bytes(data)[:1] == b"{"):
+            raise InvalidRequest(
+                "a frame must be an array; to send JSON objects, open the WebSocket with the "
+                f"subprotocol {SUBPROTOCOL_NAMED}",
+                field="frame",
+            )
         try:
             floor, plain, *_ = json.loads(data if isinstance(data, str | bytes) else bytes(data))
             pairs = [(id, body) for id, body in plain]

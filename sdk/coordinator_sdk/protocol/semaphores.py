@@ -38,7 +38,7 @@ def check_permits(limit: int, permits: int = 1) -> None:
         raise InvalidRequest(f"limit: must be from 1 to {LIMIT_MAX}, not {limit}", field="limit")
     if not 1 <= permits <= limit:
         raise InvalidRequest(
-            f"permits: must be from 1 to the limit, which is {limit}, not {permits}",
+            f"permits: must be from 1 to the limit ({limit}), not {permits}",
             field="permits",
         )
 

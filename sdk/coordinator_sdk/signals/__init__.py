@@ -21,7 +21,7 @@ from .._base.arguments import (
     to_str_dict,
 )
 from .._base.unused_warnings import warn_if_unused
-from .._base.work import check_function, check_workers, error_text
+from .._base.work import check_handler, check_workers, error_text
 from .._connection.calls import note_failure
 from .._connection.client_stream import CREDIT_ITEMS, ClientStream
 from .._connection.clock import now
@@ -402,7 +402,7 @@ class Questions(Reader[Question]):
             InvalidRequest: The function is not asynchronous.
         """
         check_workers(workers)
-        check_function(function, is_async=True)
+        check_handler(function, is_async=True)
         limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
         reading = asyncio.Lock()
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from .._base.arguments import check_ttl
-from .._base.work import check_function, check_workers
+from .._base.work import check_handler, check_workers
 from .._connection.failures import TRANSIENT_ERRORS
 from .._parts.backoff import Backoff
 from .._parts.part import WorkerPart
@@ -146,7 +146,7 @@ class HandlerCalls(WorkerPart):
                 task.add_done_callback(partial(_log_crash, group))
                 return task
 
-            check_function(function, is_async=True)
+            check_handler(function, is_async=True)
             self._check_filter(group, settings.headers)
             self._add_task(start_task)
             return function

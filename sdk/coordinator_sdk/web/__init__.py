@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from .._base.arguments import Duration, check_ttl, to_seconds
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
+from .._base.unused_warnings import ExplainsAttributes
 from .._base.work import Work, check_function
 from .._parts.backoff import Backoff, doubling
 from ..client import Client
@@ -69,7 +70,7 @@ _FunctionT = TypeVar("_FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
 
 
-class coordinated:
+class coordinated(ExplainsAttributes):
     """A lifespan that makes an application an instance of a service.
 
     Example::
@@ -273,6 +274,10 @@ class coordinated:
         self._resources.append(declared._opened)
         return declared
 
+    def _attribute_hint(self, name: str) -> str:
+        hint = super()._attribute_hint(name)
+        return hint and f"{hint}; for other operations, use its client, as in `.client.locks`"
+
     def _check_declaration(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
         if self._client is not None:
             raise InvalidRequest(
@@ -391,7 +396,7 @@ class coordinated:
                 await client.jobs.once(f"{name}/{version}", function)
             else:
                 async with client.locks.lock(name) as lock:
-                    await Work(function, is_async=True).start(lock)
+                    await Work(function, is_async=True, argument="once").start(lock)
 
 
 class _Tasks:
@@ -436,7 +441,8 @@ async def _wait_for_cluster(client: Client, ttl: float) -> None:
 
 async def _lead(client: Client, name: str, function: Function) -> None:
     """Run a function whenever this process leads."""
-    work, backoff = Work(function, is_async=True), doubling(RESTART_SECONDS, RESTART_SECONDS_MAX)
+    work = Work(function, is_async=True, argument="leader_only")
+    backoff = doubling(RESTART_SECONDS, RESTART_SECONDS_MAX)
     while True:
         try:
             await _wait_for_cluster(client, DEFAULT_TTL)
@@ -473,7 +479,7 @@ def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:
                 )
             named[f"{service}/{name}"] = function
     for function in named.values():
-        Work(function, is_async=True)
+        Work(function, is_async=True, argument=field)
     return named
 
 

@@ -395,7 +395,9 @@ def check_port(port: Any) -> None:
         InvalidRequest: It is not from 1 to 65535.
     """
     if isinstance(port, bool) or not isinstance(port, int) or not 0 < port < 65_536:
-        raise InvalidRequest(f"port: must be from 1 to 65535, got {port!r}", field="port")
+        raise InvalidRequest(
+            f"port: must be an integer from 1 to 65535, got {port!r}", field="port"
+        )
 
 
 async def own_address(local_address: str, members: Iterable[Endpoint]) -> str:

@@ -79,11 +79,11 @@ async def test_no_issuer_names_another_ones_users(
     assert await member.user(east, "root") == "east:root"
     for issuer, subject, claims, reason in (
         (west, "east:ana", {}, "belongs to the issuer east"),
-        (west, "root", {}, "cannot be for root"),
+        (west, "root", {}, "cannot be used to log in as root"),
         (east, "bob", {}, "belongs to a local user"),
         (east, "ana\x1b[2J", {}, "control characters"),
-        (east, "ana", {"iss": west.name}, "signature is wrong"),
-        (west, "ana", {"iss": east.name}, "signature is wrong"),
+        (east, "ana", {"iss": west.name}, "signature is invalid"),
+        (west, "ana", {"iss": east.name}, "signature is invalid"),
         (east, "ana", {"aud": [east.name]}, "unknown"),
     ):
         with pytest.raises(CredentialRefused, match=reason):

@@ -135,10 +135,10 @@ async def test_after_a_resize_the_clusters_limit_decides_on_deadlocks(client: Cl
 async def test_after_a_resize_the_clusters_limit_bounds_a_request(client: Client) -> None:
     """A program can take more permits than its own limit, but only once there are that many."""
     permits = client.locks.semaphore("grown", limit=2, permits=4)
-    with pytest.raises(InvalidRequest, match="which is 2, not 4"):
+    with pytest.raises(InvalidRequest, match=r"limit \(2\), not 4"):
         await permits.acquire()
     await client.semaphores.resize("grown", 3)
-    with pytest.raises(InvalidRequest, match="which is 3, not 4"):
+    with pytest.raises(InvalidRequest, match=r"limit \(3\), not 4"):
         await permits.acquire()
     await client.semaphores.resize("grown", 8)
     async with permits:

@@ -91,7 +91,7 @@ async def test_invalid_hellos_are_rejected(machine: Machine) -> None:
     """An unknown purpose, and a link or snapshot without a member id, are rejected in the reply."""
     one = await machine.member(1)
     odd = msgspec.structs.replace(HELLO, purpose=9)
-    assert (await greet(machine, one, odd)).refusal == "purpose 9 is not known here"
+    assert (await greet(machine, one, odd)).refusal == "unknown connection purpose 9"
     nobody = msgspec.structs.replace(HELLO, member=0)
     assert (await greet(machine, one, nobody)).refusal == "a member without an id can only inquire"
     one.refusal = "x" * 100_000

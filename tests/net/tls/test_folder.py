@@ -195,9 +195,7 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
         (old / name).write_bytes((tmp_path / name).read_bytes())
     folder.new_authorities(100)
     meet(tmp_path)
-    with pytest.raises(
-        CannotMake, match=r"client.pem was issued by an old authority: renew it first"
-    ):
+    with pytest.raises(CannotMake, match=r"client.pem was issued by an old CA: renew it first"):
         folder.drop_old_authorities()
     folder.renew(30)
     meet(tmp_path)

@@ -604,8 +604,8 @@ async def _work() -> None: ...
     ("arguments", "message"),
     [
         ({"service": ""}, "service: expected a name"),
-        ({"port": 0}, "port: must be from 1 to 65535, got 0"),
-        ({"port": "8001"}, "port: must be from 1 to 65535, got '8001'"),
+        ({"port": 0}, "port: must be an integer from 1 to 65535, got 0"),
+        ({"port": "8001"}, "port: must be an integer from 1 to 65535, got '8001'"),
         ({"tags": "blue"}, "tags: expected a list"),
         ({"drain": -1}, "drain: -1 is out of range"),
         ({"check": 1}, "check: expected a function"),

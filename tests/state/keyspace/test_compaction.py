@@ -265,7 +265,7 @@ def test_damage_is_found_when_loading() -> None:
     with pytest.raises(Internal, match="above"):
         feed(stored, rows, KeyspaceMeta(5, 0, meta.bytes_used, meta.digest))
     stored.leases.clear()
-    with pytest.raises(Internal, match=r"lease 0+[78] of a key is missing"):
+    with pytest.raises(Internal, match=r"a key refers to missing lease 0+[78]"):
         feed(stored, rows, meta)
 
 

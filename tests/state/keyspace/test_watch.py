@@ -495,7 +495,7 @@ def test_cancelled_watches_get_nothing_more(world) -> None:
     world.sink.room = 0
     for stream, start in ((1, 0), (2, 1), (3, 99), (4, 99)):
         world.hub.watch(world.sink, stream, Watch(b"k", start_revision=start))
-    with pytest.raises(InvalidRequest, match="stream 1 is in use"):
+    with pytest.raises(InvalidRequest, match="stream ID 1 is already in use"):
         world.hub.watch(world.sink, 1, Watch(b"k"))
     world.write(b"k")
     assert [world.hub.cancel(world.sink, stream) for stream in (1, 3, 1)] == [True, True, False]

@@ -108,7 +108,7 @@ class Credentials:
         proof = self._verify(credential)
         if proof.token and self._is_revoked(proof):
             self._simple.forget(credential)
-            raise CredentialRefused("logged out")
+            raise CredentialRefused("its user has logged out")
         return proof
 
     def _is_revoked(self, proof: Proof) -> bool:
@@ -144,7 +144,7 @@ class Credentials:
             self._refresh_caches(auth)
         now_ms = self._clock_ms()
         if not credential.isascii():
-            raise CredentialRefused("it has characters that are not ASCII")
+            raise CredentialRefused("it contains non-ASCII characters")
         cache_key = credential
         if len(cache_key) > LONG_CHARACTERS:
             if len(cache_key) > jwt.TOKEN_BYTES_MAX:
@@ -165,7 +165,7 @@ class Credentials:
             self._proofs[cache_key] = proof
         if proof.auth_revision == EXTERNAL_REVISION:
             if is_taken(auth, proof.issuer, proof.user):
-                raise CredentialRefused("its user's name belongs to a local user")
+                raise CredentialRefused("its user name belongs to a local user")
             return replace(proof, auth_revision=auth.revision)
         return proof
 
@@ -201,7 +201,7 @@ class Credentials:
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:
             raise CredentialRefused(
-                "issued by a cluster that was restored from a backup of this one"
+                "it was issued by a cluster that was restored from a backup of this one"
             )
         # The limit follows from the first token alone, so members agree on it whatever their `ttl`.
         login = claims.login or jwt.LoginClaims(

@@ -139,12 +139,12 @@ class ExternalIssuers:
     def _user_of(self, issuer: ExternalIssuer, subject: str) -> str:
         user = issuer.settings.user_prefix + subject
         if user == ROOT:
-            raise CredentialRefused("an external issuer's token cannot be for root")
+            raise CredentialRefused("an external issuer's token cannot be used to log in as root")
         if _CONTROL.search(user):
-            raise CredentialRefused("its user's name has control characters")
+            raise CredentialRefused("its user name contains control characters")
         owner, colon, _ = user.partition(":")
         if colon and owner in self.by_name and owner not in (issuer.settings.name, DEFAULT_ISSUER):
-            raise CredentialRefused(f"its user's name belongs to the issuer {owner}")
+            raise CredentialRefused(f"its user name belongs to the issuer {owner}")
         return user
 
     def tick(self) -> None:

@@ -138,10 +138,10 @@ def _header_of(token: str) -> _TokenHeader:
     from jose.utils import base64url_decode
 
     if len(token) > TOKEN_BYTES_MAX:
-        raise CredentialRefused(f"longer than {TOKEN_BYTES_MAX} bytes")
+        raise CredentialRefused(f"it is longer than {TOKEN_BYTES_MAX} bytes")
     parts = _FORM.fullmatch(token)
     if parts is None:
-        raise CredentialRefused("not three base64url parts")
+        raise CredentialRefused("it does not consist of three base64url parts")
     try:
         header = _header.decode(base64url_decode(parts[1].encode()))
     except (ValueError, RecursionError):
@@ -151,7 +151,7 @@ def _header_of(token: str) -> _TokenHeader:
     if header.typ.lower().removeprefix("application/") not in _KNOWN_TYPES or header.cty:
         raise CredentialRefused("its header names an unsupported type")
     if not 0 < len(header.kid) <= KID_CHARACTERS_MAX:
-        raise CredentialRefused("its header names no key")
+        raise CredentialRefused("its key ID (kid) is missing or too long")
     return header
 
 
@@ -166,14 +166,14 @@ def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
     header = _header_of(token)
     key = issuer.keys.get(header.kid)
     if key is None:
-        raise CredentialRefused("signed with an unknown key")
+        raise CredentialRefused("it is signed with an unknown key")
     if header.alg != key.algorithm:
-        raise CredentialRefused("signed with an algorithm that does not match its key")
+        raise CredentialRefused("it is signed with an algorithm that does not match its key")
     try:
         payload = jws.verify(token, key.verifying, [key.algorithm])
     except Exception as error:
         # Untrusted bytes can cause any exception; they all mean the same.
-        raise CredentialRefused("its signature is wrong") from error
+        raise CredentialRefused("its signature is invalid") from error
     try:
         claims = _claims.decode(payload)
     except (ValueError, RecursionError):
@@ -183,20 +183,20 @@ def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
 
 def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) -> Claims:
     if claims.get("iss") != issuer.name:
-        raise CredentialRefused("from another issuer")
+        raise CredentialRefused("it comes from another issuer")
     audience = claims.get("aud")
     audiences = audience if isinstance(audience, list) else [audience]
     if issuer.audience not in audiences or len(audiences) > 16:
-        raise CredentialRefused("for another audience")
+        raise CredentialRefused("it is intended for another audience")
     expires, issued = _time(claims, "exp"), _time(claims, "iat")
     if expires <= now_seconds:
         raise CredentialRefused("expired")
     if issued > now_seconds + SKEW_SECONDS:
-        raise CredentialRefused("issued in the future")
+        raise CredentialRefused("it was issued in the future")
     if expires - issued > TTL_SECONDS_MAX:
         raise CredentialRefused("its lifetime is too long")
     if "nbf" in claims and _time(claims, "nbf") > now_seconds + SKEW_SECONDS:
-        raise CredentialRefused("not valid yet")
+        raise CredentialRefused("it is not valid yet")
     subject, revision = claims.get(issuer.subject), claims.get("revision", 0)
     if not isinstance(subject, str) or not 0 < len(subject.encode()) <= USER_BYTES_MAX:
         raise CredentialRefused(f"it lacks the claim {issuer.subject!r}")

@@ -94,13 +94,13 @@ class SimpleTokens:
         """
         parts = _FORM.fullmatch(token) if len(token) <= LENGTH_MAX else None
         if parts is None:
-            raise CredentialRefused("not a simple token")
+            raise CredentialRefused("it does not have the format of a simple token")
         text, revision = parts.groups()
         try:
             sealed = urlsafe_b64decode(text + "=" * (-len(text) % 4))
             payload = _decode(sealed[:-SEAL_BYTES])
         except (ValueError, RecursionError):
-            raise CredentialRefused("not a simple token") from None
+            raise CredentialRefused("it does not have the format of a simple token") from None
         secret = self._secrets().get(payload.kid)
         if (
             revision != str(payload.revision)
@@ -109,7 +109,7 @@ class SimpleTokens:
                 self._seal(secret, sealed[:-SEAL_BYTES]), sealed[-SEAL_BYTES:]
             )
         ):
-            raise CredentialRefused("its signature is wrong")
+            raise CredentialRefused("its signature is invalid")
         _, used_revision = self._last_uses.get(token, (0, 0))
         return Proof(
             payload.user,

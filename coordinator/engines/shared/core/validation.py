@@ -113,9 +113,8 @@ class BatchValidator:
         place = self.place
         if logged.position == place.position and logged.name != place.name:
             raise LogRewound(
-                f"this is not the log that the replica has read: batch {place.position} was "
-                f"{place.name!r} and is {logged.name!r} now; the log's storage was rolled back to "
-                "an earlier state"
+                f"the log's storage was rolled back to an earlier state: batch {place.position} "
+                f"changed from {place.name!r} to {logged.name!r} after this replica read it"
             )
 
     def judge(self, logged: LoggedBatch, batch: BatchContents) -> BatchVerdict:

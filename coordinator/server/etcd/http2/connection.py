@@ -275,9 +275,7 @@ class Http2Connection(asyncio.Protocol):
         """
         self._frame_budget -= 1
         if self._frame_budget < 0:
-            raise ConnectionBroken(
-                H2Error.ENHANCE_YOUR_CALM, "too many frames that carry no request"
-            )
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many control or empty frames")
 
     # ------------------------------------------------------------- reading
 
@@ -439,12 +437,12 @@ class Http2Connection(asyncio.Protocol):
             self._reset(stream, payload)
         elif kind == frames.PRIORITY:
             if stream == 0:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY on stream 0")
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY must not be on stream 0")
             if len(payload) != 5:
                 raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY has an invalid length")
             self._charge_useless_frame()
         elif kind == frames.PUSH_PROMISE:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client must not push")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client must not send PUSH_PROMISE")
         elif kind == frames.GOAWAY:
             if stream or len(payload) < 8:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "GOAWAY is malformed")
@@ -530,7 +528,9 @@ class Http2Connection(asyncio.Protocol):
     def _data(self, flags: int, stream: int, payload: bytes) -> None:
         self._receive_window -= len(payload)
         if self._receive_window < 0:
-            raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "more data than the window allows")
+            raise ConnectionBroken(
+                H2Error.FLOW_CONTROL_ERROR, "DATA exceeds the flow-control window"
+            )
         open_stream = self._streams.get(stream)
         if open_stream is None:
             if stream == 0 or stream > self._last_stream or stream % 2 == 0:
@@ -576,7 +576,7 @@ class Http2Connection(asyncio.Protocol):
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "SETTINGS must be on stream 0")
         if flags & frames.ACK:
             if payload:
-                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS ACK with a payload")
+                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS ACK must be empty")
             return
         settings = frames.read_settings(payload)
         if self._has_settings:
@@ -614,7 +614,7 @@ class Http2Connection(asyncio.Protocol):
         if stream == 0:
             self.send_window += amount
             if not amount:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE of 0 bytes")
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE must not be 0")
             if self.send_window > frames.WINDOW_MAX:
                 raise ConnectionBroken(
                     H2Error.FLOW_CONTROL_ERROR, "the flow-control window overflowed"
