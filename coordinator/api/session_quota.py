@@ -32,14 +32,14 @@ def admit_lease(connection: Connection, id: int, request: Any) -> None:
     if not is_privileged(node, caller):
         if is_over:
             raise Exhausted(
-                f"leases: user {caller.actor!r} may have at most {limits.leases_per_user}, "
-                "sessions included; raise the limit with --max-leases-per-user",
+                f"leases: user {caller.actor!r} may have at most {limits.leases_per_user} leases "
+                "and sessions; raise the limit with --max-leases-per-user",
                 limit="leases_per_user",
             )
     elif len(leases) < limits.leases + limits.leases_reserve:
         return
     raise Exhausted(
-        f"leases: the limit of {limits.leases} for all clients is reached, sessions included; "
+        f"leases: the cluster has reached its limit of {limits.leases} leases and sessions; "
         "raise it with --max-leases",
         limit="leases",
     )

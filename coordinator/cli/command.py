@@ -104,11 +104,26 @@ class Parser(HelpfulParser):
         parsed.given_flags = {word.partition("=")[0] for word in flags if word.startswith("--")}
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
-                hint = "put `--` before a command to run, or an argument that starts with a dash"
-                self.error(f"unknown flag: {word.split('=')[0]} ({self.flag_hint(word) or hint})")
+                hint = self.flag_hint(word) or self._general_flag_hint()
+                self.error(f"unknown flag: {word.split('=')[0]} ({hint})")
         parsed.args = rest + after
         parsed.dashed = len(rest) if dashed else None
         return parsed, []
+
+    def _general_flag_hint(self) -> str:
+        own = [
+            action.option_strings[-1]
+            for group in self._action_groups
+            if group.title != GLOBAL_FLAGS
+            for action in group._group_actions
+            if action.option_strings and action.help != argparse.SUPPRESS
+        ]
+        what = (
+            "the command to run"
+            if "command" in (self.usage or "")
+            else "an argument that starts with a dash"
+        )
+        return f"this command has {', '.join(own)}; put `--` before {what}"
 
     def command_of(self, words: Sequence[str]) -> str:
         """Return the command that a command line names; empty if it has none or asks for help."""

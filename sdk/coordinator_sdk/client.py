@@ -71,8 +71,8 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
     for entry in given:
         if not isinstance(entry, str):
             raise InvalidRequest(
-                f"endpoint: expected a URL, got {mask_url(repr(entry))}; pass multiple URLs as "
-                f"separate arguments, each in the form {DEFAULT_ENDPOINT}",
+                f"endpoint: expected a URL, got {mask_url(repr(entry))}; pass each URL as a "
+                f"separate string, such as {DEFAULT_ENDPOINT!r} or a test server's `.url`",
                 field="endpoint",
             )
     urls = [url for entry in given for url in entry.split(",") if url.strip()]

@@ -99,6 +99,17 @@ def is_service(url: httpx.URL) -> bool:
     return is_name and url.port is None
 
 
+@contextlib.contextmanager
+def _noting_port(url: httpx.URL) -> Iterator[None]:
+    """Explain a failed connection to a URL that would name a service if it had no port."""
+    try:
+        yield
+    except httpx.ConnectError as error:
+        if is_service(url.copy_with(port=None)):
+            error.add_note(f"To call the service {url.host!r}, omit the port from the URL.")
+        raise
+
+
 class _ResponseBody(httpx.AsyncByteStream, httpx.SyncByteStream):
     """A response body; its instance counts as busy until the body is closed."""
 
@@ -352,7 +363,8 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
             return cast("httpx.Response", await send_async(self.handle_async_request, request))
         service = request.url.host
         if not is_service(request.url):
-            return await self._transport_to(request.url).handle_async_request(request)
+            with _noting_port(request.url):
+                return await self._transport_to(request.url).handle_async_request(request)
         picker = self._pickers.get(service) or await self._follow(service)
         with _Attempts(picker, request) as attempts:
             while True:
@@ -447,7 +459,8 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
                     self._reset()
         service = request.url.host
         if not is_service(request.url):
-            return self._transport_to(request.url).handle_request(request)
+            with _noting_port(request.url):
+                return self._transport_to(request.url).handle_request(request)
         picker = (
             self._pickers.get(service) or self._inherited_picker(service) or self._follow(service)
         )

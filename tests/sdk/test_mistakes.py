@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 import httpx
@@ -16,7 +17,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from coordinator.cli import coordctl
-from coordinator_sdk import Client, InvalidRequest, LockLost, NotHeld
+from coordinator_sdk import Client, InvalidRequest, LockLost, NotHeld, testing
 from coordinator_sdk.config import Configuration
 from coordinator_sdk.schedules import Schedules
 from coordinator_sdk.services import Services
@@ -251,3 +252,47 @@ def test_coordctl_adds_hints_only_on_a_terminal(
         monkeypatch.setattr(sys.stderr, "isatty", functools.partial(bool, is_terminal))
         assert coordctl.main(["--endpoints", coordinator_server.url, *line.split()]) != 0
         assert (hint in capsys.readouterr().err) == is_terminal
+
+
+async def test_async_with_on_the_synchronous_client_is_explained(
+    coordinator_sync_client: Any,
+) -> None:
+    assert not hasattr(coordinator_sync_client, "__aenter__")
+    assert not isinstance(coordinator_sync_client, AbstractAsyncContextManager)
+    # From Python 3.14 on, the interpreter suggests `with` itself.
+    with pytest.raises((AttributeError, TypeError), match="use .with."):
+        async with coordinator_sync_client:
+            pass
+
+
+def test_an_uncalled_lifespan_shows_the_usage() -> None:
+    lifespan: Any = coordinated
+    with pytest.raises(TypeError, match=r"write `FastAPI\(lifespan=coordinated\(service="):
+        lifespan(FastAPI())
+
+
+def test_a_port_after_the_name_of_a_service_is_explained(coordinator_sync_client: Any) -> None:
+    def unresolved(request: httpx.Request) -> httpx.Response:
+        raise httpx.ConnectError("Name or service not known")
+
+    transport = coordinator_sync_client.services.transport(inner=httpx.MockTransport(unresolved))
+    with httpx.Client(transport=transport) as http:
+        with pytest.raises(httpx.ConnectError, match="'orders', omit the port"):
+            http.get("http://orders:8000/")
+        with pytest.raises(httpx.ConnectError, match="not known$"):
+            http.get("http://orders.example:8000/")
+
+
+@pytest.mark.parametrize("start", ["embedded", "embedded_cluster", "running", "running_cluster"])
+def test_server_options_in_one_string_are_rejected(start: str) -> None:
+    with pytest.raises(InvalidRequest, match=r"write \['--log-level', 'debug'\]"):
+        with getattr(testing, start)(options="--log-level debug"):
+            pass
+
+
+def test_an_unknown_flag_lists_those_of_the_command(capsys: Any) -> None:
+    assert coordctl.main(["topic", "subscribe", "orders", "--from-beginning"]) == 1
+    message = capsys.readouterr().err
+    assert "--start" in message
+    assert "--endpoints" not in message
+    assert "to run" not in message

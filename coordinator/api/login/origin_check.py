@@ -79,6 +79,12 @@ def canonical_origin(url: str) -> str:
     return f"{scheme}://{rest.removesuffix(_PORTS.get(scheme, ''))}" if rest else scheme
 
 
+def _advice(origin: str) -> str:
+    if origin == "null":  # Allowing it would admit the sandboxed pages of every site.
+        return "serve the page over HTTP, not from a file, and add its origin to --allowed-origins"
+    return "add it to --allowed-origins"
+
+
 class OriginCheck:
     """Checks requests against the names of this member and the allowed origins.
 
@@ -131,7 +137,7 @@ class OriginCheck:
             )
         for origin in origins:
             if not (self.allows(origin) or is_same_origin(origin, host, is_tls=is_tls)):
-                self.warn(origin, "add it to --allowed-origins")
+                self.warn(origin, _advice(origin))
                 return PermissionDenied(
                     f"origin: a page from {origin[:200]!r} may not use this member; allow it with "
                     "--allowed-origins",
@@ -142,7 +148,7 @@ class OriginCheck:
     def note_read(self, origin: str, host: str) -> None:
         """Warn of a page that sends a safe request, but whose browser will hide the response."""
         if not (origin in self.shares_with or is_same_host(origin, host) or self.is_member(origin)):
-            self.warn(origin, "add it to --allowed-origins")
+            self.warn(origin, _advice(origin))
 
     def warn(self, origin: str, advice: str) -> None:
         """Log a rejected page, because browsers do not show the reason to the page."""

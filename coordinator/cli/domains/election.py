@@ -141,7 +141,7 @@ def lines(election: ElectionInfo) -> Iterator[str]:
         return
     yield (
         f"{election.name} is led by {output.process(leader)}, token {leader.token}, "
-        f"for {output.since(leader.since_ms)}: {_value(leader)}"
+        f"for {output.since(leader.since_ms)}{': ' if leader.value else ''}{_value(leader)}"
     )
     for place, candidate in enumerate(election.candidates, 1):
         since = output.since(candidate.since_ms)

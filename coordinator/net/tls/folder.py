@@ -183,8 +183,8 @@ class CertificateFolder:
         """
         if reserved := set(names) & {*AUTHORITIES, *MEMBER_CERTIFICATES}:
             raise CannotMake(
-                f"the name {min(reserved)} is reserved, and only clients can be revoked: "
-                "rotate the CAs with `certs new-ca` instead"
+                f"cannot revoke {min(reserved)}: it is not a client certificate; to replace a CA "
+                "or a member's certificate, rotate the CAs with `coordctl certs new-ca`"
             )
         CertificateRequest(clients=names).check()
         certificates = [each for name in names for each in self._issued_to(name)]

@@ -60,8 +60,8 @@ class Work:
         self._takes_run = not _accepts(function, 0)
         if self._takes_run and not _accepts(function, 1):
             raise self._invalid(
-                f"{self.name}{inspect.signature(function)} needs more than one argument: it can "
-                "receive only the run; bind the other arguments with `functools.partial`"
+                f"{self.name}{inspect.signature(function)} must be callable without arguments, "
+                "or with only the run: bind its other arguments with `functools.partial`"
             )
 
     def _invalid(self, why: str) -> InvalidRequest:

@@ -85,6 +85,16 @@ class SyncWrapper(ExplainsAttributes, Generic[InnerT]):
             return getattr(inner, name)
         return self._portal.run_now(partial(getattr, inner, name))
 
+    if not TYPE_CHECKING:
+
+        @property
+        def __aenter__(self):
+            # Not a method: frameworks that accept both kinds of context manager test for one.
+            raise AttributeError(
+                f"this {type(self).__name__} object is synchronous: use `with` and no `await`, or "
+                "use `coordinator_sdk.Client` in asynchronous code"
+            )
+
     def __repr__(self) -> str:
         return f"<sync {self._wrapped!r}>"
 

@@ -33,6 +33,7 @@ from ._embedded import (
     VirtualClock,
     embedded,
     embedded_cluster,
+    option_list,
     temporary_directory,
 )
 from ._ports import free_port, is_taken
@@ -131,7 +132,7 @@ class CoordinatorProcess:
         self.port: int = port or free_port()
         self.url: str = f"http://127.0.0.1:{self.port}"
         self.log: Path = self.data_dir.parent / f"{self.data_dir.name}.log"
-        self.options: list[str] = list(options)
+        self.options: list[str] = option_list(options)
         self.command: list[str] = []
         self.environment: dict[str, str] = dict(environment or {})
         self._process: subprocess.Popen[bytes] | None = None
@@ -341,7 +342,7 @@ class ClusterProcess:
                 for tests that put a proxy between members.
         """
         self.directory: Path = Path(directory)
-        self._options = list(options)
+        self._options = option_list(options)
         self._environment = dict(environment or {})
         self._advertise = advertise
         self._member_count = 0

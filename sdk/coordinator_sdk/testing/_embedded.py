@@ -111,6 +111,15 @@ def _expire(members: Sequence[EmbeddedCoordinator], leases: list[int]) -> None:
     own_clients.end_leases(urls, leader._await(partial(leader._member.node.expire, leases)))
 
 
+def option_list(options: Sequence[str]) -> list[str]:
+    """Copy a server's options; a string is rejected, as it would be split into characters."""
+    if options and isinstance(options, str):
+        raise InvalidRequest(
+            f"options: expected a list, got a string: write {options.split()}", field="options"
+        )
+    return list(options)
+
+
 def _active(members: Sequence[EmbeddedCoordinator]) -> list[EmbeddedCoordinator]:
     """Return the members that are running and not paused."""
     active = [member for member in members if member.is_running and not member.is_paused]
@@ -177,7 +186,7 @@ class EmbeddedCoordinator:
         self.data_dir: Path = Path(data_dir)
         self.port: int = port or free_port()
         self.url: str = f"http://127.0.0.1:{self.port}"
-        self.options: list[str] = list(options)
+        self.options: list[str] = option_list(options)
         self.clock: VirtualClock = VirtualClock([self])
         self.is_paused: bool = False
         self._peer_url = "http://127.0.0.1:0"
@@ -372,7 +381,7 @@ class EmbeddedCluster:
         self.members: list[EmbeddedCoordinator] = [
             EmbeddedCoordinator(
                 Path(directory) / name,
-                options=["--name", name, "--initial-cluster", initial, *options],
+                options=["--name", name, "--initial-cluster", initial, *option_list(options)],
             )
             for name in names
         ]

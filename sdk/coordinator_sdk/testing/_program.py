@@ -7,7 +7,7 @@ import os
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import ClusterProcess, CoordinatorProcess, _is_server_importable
-from ._embedded import embedded, embedded_cluster, temporary_directory
+from ._embedded import embedded, embedded_cluster, option_list, temporary_directory
 from ._own_clients import cut_off
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ def fixture_server(options: Sequence[str], *, is_cluster: bool) -> Iterator[Any]
             program = _Cluster(folder, options=options)
         else:
             any_peer_port = ("--listen-peer-urls", "http://127.0.0.1:0")
-            program = _Server(folder / "data", options=[*any_peer_port, *options])
+            program = _Server(folder / "data", options=[*any_peer_port, *option_list(options)])
         try:
             yield program.start()
         finally:

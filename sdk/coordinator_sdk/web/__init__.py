@@ -7,13 +7,14 @@ lifespan. `ServedPort` only registers a port, for servers without a lifespan.
 from __future__ import annotations
 
 import asyncio
+import functools
 import inspect
 import logging
 import os
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
 
 from .._base.arguments import Duration, check_ttl, to_seconds
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
@@ -70,6 +71,23 @@ _FunctionT = TypeVar("_FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
 
 
+def _explains_arguments(init: _FunctionT) -> _FunctionT:
+    """Add the usage to Python's error about a call with the wrong arguments."""
+
+    @functools.wraps(init)
+    def checked(*args: Any, **kwargs: Any) -> None:
+        try:
+            inspect.signature(init).bind(*args, **kwargs)
+        except TypeError as error:
+            raise TypeError(
+                f'coordinated: {error}; write `FastAPI(lifespan=coordinated(service="orders", '
+                "port=8000))`, and pass connection settings as `client=lambda: Client(...)`"
+            ) from None
+        init(*args, **kwargs)
+
+    return cast("_FunctionT", checked)
+
+
 class coordinated(ExplainsAttributes):
     """A lifespan that makes an application an instance of a service.
 
@@ -96,6 +114,7 @@ class coordinated(ExplainsAttributes):
             yield
     """
 
+    @_explains_arguments
     def __init__(
         self,
         *,

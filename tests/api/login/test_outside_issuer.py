@@ -108,7 +108,7 @@ async def test_the_error_for_an_overlong_token_names_the_limit(house: Guarded) -
     """The error for a token beyond the size limit states the limit."""
     answer = await house.ask("GET", "/v1/kv/app/a", token="x" * (TOKEN_BYTES_MAX + 1))
     assert answer.status == 401
-    assert answer.error["details"]["reason"] == f"it is longer than {TOKEN_BYTES_MAX} bytes"
+    assert answer.error["details"]["reason"] == f"longer than {TOKEN_BYTES_MAX} bytes"
 
 
 async def test_a_new_signing_key_is_accepted_at_once(

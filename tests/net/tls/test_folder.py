@@ -226,7 +226,7 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
         (["renew"], "no certificates to renew"),
         (["renew", "--host", "http://db1"], "must be a host name"),
         (["revoke"], "needs the name"),
-        (["revoke", "ca"], "is reserved"),
+        (["revoke", "ca"], "not a client certificate"),
         (["revoke", "peer"], "rotate the CAs"),
         (["revoke", "alice"], "no certificate for the client alice"),
         (["new-ca"], "no such file"),

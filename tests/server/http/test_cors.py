@@ -36,4 +36,5 @@ async def test_other_origins_get_nothing_and_are_logged_once(tmp_path, caplog, o
         for method in ("GET", "OPTIONS"):
             answer = await member.ask(method, "/v1/kv", headers=[("origin", origin), *PREFLIGHT])
             assert not [name for name in answer.headers if name.startswith("access-control")]
-    assert caplog.text.count(f"{origin!r} was rejected; add it to --allowed-origins") == 1
+    advice = "serve the page over HTTP" if origin == "null" else "add it to --allowed-origins"
+    assert caplog.text.count(f"{origin!r} was rejected; {advice}") == 1
