@@ -243,6 +243,11 @@ def test_a_public_address_needs_an_access_setting(url: str) -> None:
     assert resolve({"listen-client-urls": url, "require-auth": "true"}, {}).require_auth
 
 
+def test_a_yaml_file_is_rejected_with_the_expected_format(tmp_path: Path) -> None:
+    (tmp_path / "c.yaml").write_text("name: m1\n")
+    assert "must be TOML" in problems(config_file=str(tmp_path / "c.yaml"))[0]
+
+
 def test_insecure_settings_warn_at_every_start() -> None:
     """Open or unencrypted addresses cause a warning; safe ones do not."""
     far = {"listen-client-urls": "http://10.0.0.1:1"}

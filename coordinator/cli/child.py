@@ -35,6 +35,12 @@ def loss_flags(parser: Parser) -> None:
     add_flag("--kill-after", type=seconds, default=5.0, help="delay between SIGTERM and SIGKILL")
 
 
+def not_found(program: str) -> CommandError:
+    """Return the error for a program that does not exist."""
+    hint = "; it is not run by a shell: remove the quotes, or use `sh -c`" if " " in program else ""
+    return CommandError(f"{program}: command not found{hint}", NOT_FOUND)
+
+
 async def spawn(
     command: Sequence[str], environment: Mapping[str, str], **options: Any
 ) -> asyncio.subprocess.Process:
@@ -48,7 +54,7 @@ async def spawn(
             *command, env={**os.environ, **environment}, **options
         )
     except FileNotFoundError:
-        raise CommandError(f"{command[0]}: command not found", NOT_FOUND) from None
+        raise not_found(command[0]) from None
     except OSError as error:
         raise CommandError(f"{command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
 

@@ -139,6 +139,8 @@ class HelpfulParser(argparse.ArgumentParser):
             group = next(a for a in self._actions if isinstance(a, argparse._SubParsersAction))
             command = group.choices[getattr(parsed, group.dest)]
             hint = command.flag_hint(unknown[0]) or f"see `{command.prog} --help`"
+            if not unknown[0].startswith("-"):
+                hint = f"each value needs a flag, and lists are separated by commas; {hint}"
             self.error(f"unrecognized arguments: {' '.join(unknown)} ({hint})")
         return parsed
 

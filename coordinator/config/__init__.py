@@ -497,7 +497,9 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
         source = read_text(path)
         content = tomllib.loads(source)
     except (OSError, ValueError) as error:
-        problems.append(f"--config-file {path}: {_explain(error, source)}")
+        is_syntax = isinstance(error, tomllib.TOMLDecodeError)
+        rule = '; the file must be TOML, with lines such as name = "m1"' if is_syntax else ""
+        problems.append(f"--config-file {path}: {_explain(error, source)}{rule}")
         return {}
     texts: dict[str, str] = {}
     for key, value in content.items():

@@ -10,6 +10,7 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
+from ._base.argument_errors import shows_usage
 from ._base.arguments import check_seconds, to_seconds
 from ._base.unused_warnings import AsyncOnly, ExplainsAttributes, warn_if_unused
 from ._connection.connection import ClusterConnection
@@ -143,6 +144,7 @@ class Client(AsyncOnly, ExplainsAttributes):
     config: Configuration = lazy_part(".config", "Configuration")
     auth: Auth = lazy_part(".auth", "Auth")
 
+    @shows_usage(f'Client("{DEFAULT_ENDPOINT}"); help(Client) lists the options')
     def __init__(
         self,
         *endpoints: str,

@@ -267,7 +267,7 @@ async def test_async_with_on_the_synchronous_client_is_explained(
 
 def test_an_uncalled_lifespan_shows_the_usage() -> None:
     lifespan: Any = coordinated
-    with pytest.raises(TypeError, match=r"write `FastAPI\(lifespan=coordinated\(service="):
+    with pytest.raises(TypeError, match=r"Usage: FastAPI\(lifespan=coordinated\(service="):
         lifespan(FastAPI())
 
 
@@ -296,3 +296,37 @@ def test_an_unknown_flag_lists_those_of_the_command(capsys: Any) -> None:
     assert "--start" in message
     assert "--endpoints" not in message
     assert "to run" not in message
+
+
+def test_a_call_in_another_librarys_style_shows_the_usage(coordinator_sync_client: Any) -> None:
+    client = coordinator_sync_client
+    for call, usage in (
+        (lambda: type(client)(host="localhost"), 'Client("http://'),
+        (lambda: client.topics.subscribe("orders", print), "iterate over"),
+        (lambda: client.services.register("orders", host="localhost"), "address="),
+    ):
+        with pytest.raises(TypeError) as raised:
+            call()
+        assert usage in raised.value.__notes__[0]
+
+
+def test_other_brokers_patterns_are_explained(coordinator_sync_client: Any, caplog: Any) -> None:
+    with pytest.raises(InvalidRequest, match="subscribe to each topic"):
+        coordinator_sync_client.topics.subscribe(["a", "b"])
+    for pattern in ("c#.>", "orders.#"):
+        with coordinator_sync_client.topics.subscribe(pattern):
+            assert ("the wildcards are" in caplog.text) == (pattern == "orders.#")
+
+
+def test_a_fault_outside_a_with_block_warns(
+    coordinator_server: Any, coordinator_sync_client: Any
+) -> None:
+    with pytest.warns(RuntimeWarning, match="had no effect"):
+        coordinator_server.partition(coordinator_sync_client)
+    with pytest.warns(RuntimeWarning, match="had no effect"):
+        coordinator_server.full_disk()
+
+
+def test_a_quoted_command_is_explained(coordinator_server: Any, capsys: Any) -> None:
+    assert coordctl.main(["--endpoints", coordinator_server.url, "lock", "a", "echo hi"]) == 127
+    assert "remove the quotes" in capsys.readouterr().err

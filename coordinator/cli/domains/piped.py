@@ -10,7 +10,7 @@ import shutil
 import signal
 from typing import TYPE_CHECKING
 
-from coordinator.cli.child import NOT_EXECUTABLE, NOT_FOUND, exit_status, spawn
+from coordinator.cli.child import NOT_EXECUTABLE, exit_status, not_found, spawn
 from coordinator.cli.errors import CommandError
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def require_program(program: str) -> None:
     if shutil.which(program) is None:
         if os.path.dirname(program) and os.path.exists(program):
             raise CommandError(f"{program}: cannot be executed", NOT_EXECUTABLE)
-        raise CommandError(f"{program}: command not found", NOT_FOUND)
+        raise not_found(program)
 
 
 def header_variables(headers: Mapping[str, str]) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
@@ -108,6 +109,8 @@ def put_of(flags: argparse.Namespace, args: list[str]) -> Put:
     if flags.ignore_value and len(args) > 1:
         raise UsageError("put command needs only 1 argument when 'ignore-value' is set")
     _warn_of_extra_arguments(args, "a value")
+    if len(args) == 1 and "=" in args[0] and not flags.ignore_value and sys.stdin.isatty():
+        output.notify(f"warning: the key is {args[0]!r}; separate a key and its value with a space")
     lease = hexadecimal(flags.lease, "bad lease ID")
     if flags.ignore_value:
         value = b""

@@ -1,4 +1,4 @@
-"""Rewords errors about a request's field in terms of the argument that the caller wrote.
+"""Words errors in terms of the arguments that the caller wrote.
 
 Requests carry times in milliseconds, in fields such as ``ttl_ms``. Callers pass ``ttl``, in
 seconds.
@@ -6,11 +6,16 @@ seconds.
 
 from __future__ import annotations
 
+import functools
 import re
-from typing import TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from ..errors import CoordinatorError, InvalidRequest
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 ErrorT = TypeVar("ErrorT", bound=CoordinatorError)
 
 _ARGUMENTS = {"retention.max_age": "max_age", "back.delay": "delay", "expires": "ttl"}
@@ -21,6 +26,24 @@ _FIELD = re.compile(r"\b([a-z_]+)_ms\b")
 _MILLISECONDS = re.compile(
     r"(?<![\w.])(\d+)(?: ms\b| milliseconds\b|(?![\w.]| (?:day|hour|min|s\b|sec)))"
 )
+
+
+def shows_usage(usage: str) -> Callable[[FunctionT], FunctionT]:
+    """Add an example to Python's error about a call that does not match the signature."""
+
+    def decorate(function: FunctionT) -> FunctionT:
+        @functools.wraps(function)
+        def call(*args: Any, **kwargs: Any) -> Any:
+            try:
+                return function(*args, **kwargs)
+            except TypeError as error:
+                if error.__traceback__ and not error.__traceback__.tb_next:  # It never started.
+                    error.add_note(f"Usage: {usage}")
+                raise
+
+        return cast("FunctionT", call)
+
+    return decorate
 
 
 def name_argument(error: ErrorT) -> ErrorT:

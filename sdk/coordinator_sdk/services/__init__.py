@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from .._base.argument_errors import shows_usage
 from .._base.arguments import Duration, check_ttl, to_milliseconds, to_str_dict, to_str_list
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._base.unused_warnings import warn_if_unused
@@ -75,6 +76,7 @@ class Services(Listing[ServiceSummary]):
     _kind = "services"
     _list_request = ServiceList
 
+    @shows_usage('client.services.register("orders", address="10.0.0.5", port=8080)')
     def register(
         self,
         service: str,

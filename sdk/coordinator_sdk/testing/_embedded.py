@@ -19,6 +19,7 @@ from .._blocking.wrappers import unwrap
 from .._version import __version__
 from ..errors import ConnectFailed, InvalidRequest
 from . import _own_clients as own_clients
+from ._fault_blocks import fault_block
 from ._ports import free_port
 
 if TYPE_CHECKING:
@@ -315,11 +316,13 @@ class EmbeddedCoordinator:
         """Expire all sessions and leases, as if every client had been silent for too long."""
         _expire([self], [])
 
-    def partition(self, client: Client | sync.Client) -> contextlib.AbstractContextManager[None]:
+    @fault_block
+    def partition(self, client: Client | sync.Client) -> Iterator[None]:
         """Silently cut a client in this process off, for the duration of a ``with``."""
-        return own_clients.cut_off(client)
+        with own_clients.cut_off(client):
+            yield
 
-    @contextlib.contextmanager
+    @fault_block
     def full_disk(self) -> Iterator[None]:
         """Simulate a full disk for the duration of a ``with``: writes raise `NoSpace`."""
         self._call(lambda: self._member.node.fill_disk(is_full=True))
@@ -445,7 +448,7 @@ class EmbeddedCluster:
         """Expire all sessions and leases, as if every client had been silent for too long."""
         _expire(self.members, [])
 
-    @contextlib.contextmanager
+    @fault_block
     def partition(self, *parties: EmbeddedCoordinator | Client | sync.Client) -> Iterator[None]:
         """Cut members off from the others, and clients from all, for the duration of a ``with``.
 

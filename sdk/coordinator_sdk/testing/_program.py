@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from . import ClusterProcess, CoordinatorProcess, _is_server_importable
 from ._embedded import embedded, embedded_cluster, option_list, temporary_directory
+from ._fault_blocks import fault_block
 from ._own_clients import cut_off
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def _explain(feature: str) -> str:
 class _Faults:
     """Provides the faults that work from outside a server, and explains the others."""
 
-    @contextlib.contextmanager
+    @fault_block
     def partition(self, *clients: Any) -> Iterator[None]:
         """Drop the traffic of clients in this process for the duration of a ``with`` block."""
         if any(isinstance(client, CoordinatorProcess) for client in clients):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from msgspec import UNSET, UnsetType
 
+from .._base.argument_errors import shows_usage
 from .._base.arguments import (
     Bytes,
     Duration,
@@ -122,6 +124,20 @@ def _reopen(link: ClusterConnection, stream: MessageStream) -> None:
     link.close_stream(stream)
     stream.closed = False
     link.open(stream, NO_TIMEOUT)
+
+
+def _check_pattern(pattern: object) -> None:
+    """Explain the ways in which other message brokers select several topics."""
+    if isinstance(pattern, list | tuple | set):
+        raise InvalidRequest(
+            "pattern: expected one string; use a pattern such as 'orders.*', or subscribe to each "
+            "topic separately",
+            field="pattern",
+        )
+    if {"#", "+"} & set(str(pattern).split(".")):  # These are valid in a topic's name.
+        logging.getLogger("coordinator_sdk").warning(
+            "pattern %r: `#` and `+` match only themselves; the wildcards are `>` and `*`", pattern
+        )
 
 
 class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
@@ -299,6 +315,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         """Delete a topic and its messages."""
         return await self._link.call(TopicDelete(self._namespace, topic))
 
+    @shows_usage('iterate over client.topics.subscribe("orders.>", start="earliest")')
     def subscribe(
         self,
         pattern: str,
@@ -344,6 +361,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         if on_gap not in ("raise", "continue"):
             raise InvalidRequest("on_gap: must be 'raise' or 'continue'", field="on_gap")
         check_non_negative_int(credit, "credit")
+        _check_pattern(pattern)
         body = TopicSubscribe(
             namespace=self._namespace,
             pattern=pattern,

@@ -7,15 +7,15 @@ lifespan. `ServedPort` only registers a port, for servers without a lifespan.
 from __future__ import annotations
 
 import asyncio
-import functools
 import inspect
 import logging
 import os
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
+from .._base.argument_errors import shows_usage
 from .._base.arguments import Duration, check_ttl, to_seconds
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._base.unused_warnings import ExplainsAttributes
@@ -71,23 +71,6 @@ _FunctionT = TypeVar("_FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
 
 
-def _explains_arguments(init: _FunctionT) -> _FunctionT:
-    """Add the usage to Python's error about a call with the wrong arguments."""
-
-    @functools.wraps(init)
-    def checked(*args: Any, **kwargs: Any) -> None:
-        try:
-            inspect.signature(init).bind(*args, **kwargs)
-        except TypeError as error:
-            raise TypeError(
-                f'coordinated: {error}; write `FastAPI(lifespan=coordinated(service="orders", '
-                "port=8000))`, and pass connection settings as `client=lambda: Client(...)`"
-            ) from None
-        init(*args, **kwargs)
-
-    return cast("_FunctionT", checked)
-
-
 class coordinated(ExplainsAttributes):
     """A lifespan that makes an application an instance of a service.
 
@@ -114,7 +97,7 @@ class coordinated(ExplainsAttributes):
             yield
     """
 
-    @_explains_arguments
+    @shows_usage('FastAPI(lifespan=coordinated(service="orders", port=8000))')
     def __init__(
         self,
         *,
@@ -244,6 +227,7 @@ class coordinated(ExplainsAttributes):
         self._check_declaration(Schedules.every, every, name, **options)
         return self._declare_worker(lambda client: client.schedules.every(every, name, **options))
 
+    @shows_usage('@orders.handler("orders.created", group="billing")')
     def handler(
         self, pattern: str, *, group: str, **options: Unpack[HandlerOptions]
     ) -> Callable[[_FunctionT], _FunctionT]:
@@ -292,6 +276,13 @@ class coordinated(ExplainsAttributes):
         declared = DeclaredTransport(dict(options))
         self._resources.append(declared._opened)
         return declared
+
+    if not TYPE_CHECKING:
+
+        @property
+        def __aenter__(self):
+            # Not a method: Litestar would then enter this object instead of calling it.
+            raise AttributeError("call the `coordinated` object, as in `async with orders(app):`")
 
     def _attribute_hint(self, name: str) -> str:
         hint = super()._attribute_hint(name)
