@@ -107,7 +107,7 @@ def hint(error: Exception) -> str:
             "authentication is on: log in with --user NAME, or with COORDCTL_USER, "
             "COORDCTL_TOKEN or COORDCTL_API_KEY in the environment"
         )
-    return _ETCD_HINTS.get(str(error).removeprefix("etcdserver: "), "")
+    return _ETCD_HINTS.get(str(error).partition(": ")[2], "")
 
 
 def message_with_hint(error: Exception) -> str:
