@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
 from coordinator_sdk import InvalidRequest, PermissionDenied, Unauthenticated
-from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN
+from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN, ROOT_USER_MISSING
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,10 +36,10 @@ SDK_ADVICE = (
 )
 """Advice in the SDK's error messages, verbatim, and its equivalent for coordctl."""
 _ETCD_HINTS = {
-    "requested lease not found": (
+    LEASE_NOT_FOUND: (
         "the lease has expired or never existed: `coordctl lease grant SECONDS` prints a new ID"
     ),
-    "root user does not exist": "create it first with `coordctl user add root`",
+    ROOT_USER_MISSING: "create it first with `coordctl user add root`",
 }
 """The fixes that etcd's error texts do not name."""
 
@@ -107,7 +108,7 @@ def hint(error: Exception) -> str:
             "authentication is on: log in with --user NAME, or with COORDCTL_USER, "
             "COORDCTL_TOKEN or COORDCTL_API_KEY in the environment"
         )
-    return _ETCD_HINTS.get(str(error).partition(": ")[2], "")
+    return _ETCD_HINTS.get(str(error), "")
 
 
 def message_with_hint(error: Exception) -> str:
