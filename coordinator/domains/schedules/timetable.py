@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
+from collections import deque
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import cached_property, lru_cache
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
@@ -18,10 +19,14 @@ from cronsim import CronSim, CronSimError
 from coordinator.api.field_rules import invalid
 from coordinator.domains.schedules import cron
 
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
 FIELDS: Final = 5
 UNITS_SECONDS: Final = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
 INTERVAL: Final = re.compile(r"(?:(\d{1,9})d)?(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?")
 INTERVAL_SECONDS_MAX: Final = 366 * 86_400
+_SEARCHED_YEARS: Final = 50
 _DAY: Final = timedelta(days=1)
 _DAY_MS: Final = 86_400_000
 
@@ -77,8 +82,7 @@ class Timetable:
         """
         if self._interval_ms:
             return (at_ms // self._interval_ms + 1) * self._interval_ms
-        for moment in CronSim(self._expanded, _moment(at_ms, self._zone)):
-            planned_ms = int(moment.timestamp()) * 1000
+        for planned_ms in _times_from(self._expanded, _moment(at_ms, self._zone)):
             if planned_ms > at_ms:  # Else this local time is occurring for the second time.
                 return planned_ms
         raise invalid(
@@ -161,13 +165,42 @@ def timetable_of(every: str, zone: str) -> Timetable:
 def _enumerate_day(expression: str, zone: tzinfo, start_ms: int, end_ms: int) -> tuple[int, ...]:
     """Return the planned times of a day near a clock change, counted from its start."""
     offsets: list[int] = []
-    for moment in CronSim(expression, _moment(start_ms - 1, zone)):
-        offset = int(moment.timestamp()) * 1000 - start_ms
+    for planned_ms in _times_from(expression, _moment(start_ms - 1, zone)):
+        offset = planned_ms - start_ms
         if offset >= end_ms - start_ms:
             break
         if offset > (offsets[-1] if offsets else -1):
             offsets.append(offset)
     return tuple(offsets)
+
+
+def _times_from(expression: str, start: datetime) -> Iterator[int]:
+    """Yield the planned times after ``start`` in order; near a clock change, also earlier ones."""
+    if not any(field.startswith("*") for field in expression.split()[:2]):
+        yield from (_both_ms(moment)[0] for moment in CronSim(expression, start))
+        return
+    # With a zone, cronsim can loop forever where clocks change within an hour (Pacific/Chatham).
+    # So it only matches local times here, including those that will be repeated after the start.
+    first_ms, second_ms = _both_ms(start)
+    local_start = start.replace(tzinfo=None) - timedelta(milliseconds=second_ms - first_ms)
+    repeated: deque[int] = deque()
+    for local in CronSim(expression, local_start):
+        if local.year > start.year + _SEARCHED_YEARS:
+            break
+        first_ms, second_ms = _both_ms(local.replace(tzinfo=start.tzinfo))
+        while repeated and repeated[0] < first_ms:
+            yield repeated.popleft()
+        if first_ms <= second_ms:
+            yield first_ms
+        if first_ms < second_ms:
+            repeated.append(second_ms)
+    yield from repeated
+
+
+def _both_ms(moment: datetime) -> tuple[int, int]:
+    """Return both occurrences of a local time: equal if it is unique, reversed if it is skipped."""
+    first, second = (int(moment.replace(fold=fold).timestamp()) * 1000 for fold in (0, 1))
+    return first, second
 
 
 def _moment(at_ms: int, zone: tzinfo) -> datetime:

@@ -160,3 +160,28 @@ def test_an_invalid_plan_is_rejected(every: str, zone: str, words: str):
     """An invalid plan is rejected, naming the field and the rule."""
     with pytest.raises(InvalidRequest, match=words):
         Timetable(every, zone)
+
+
+@pytest.mark.parametrize(
+    ("zone", "day"),
+    [
+        ("Pacific/Chatham", "2027-04-04"),  # from 03:45 to 02:45
+        ("Pacific/Chatham", "2027-09-26"),
+        ("Australia/Lord_Howe", "2027-04-04"),  # by half an hour
+        ("Australia/Lord_Howe", "2027-10-03"),
+        ("America/Havana", "2027-11-07"),  # at midnight
+        ("America/Santiago", "2027-04-04"),
+        ("Antarctica/Troll", "2027-10-31"),  # by two hours
+    ],
+)
+def test_wildcards_follow_unusual_clock_changes(zone: str, day: str) -> None:
+    """The planned times are exactly the instants at which the local clock matches."""
+    start = int(datetime.fromisoformat(f"{day}T00:00Z").timestamp()) - 86_400
+    instants = range(start, start + 3 * 86_400, 300)
+    clock = {at * 1000: datetime.fromtimestamp(at, ZoneInfo(zone)) for at in instants}
+    for hour in (23, 0, 1, 2, 3, 4):
+        timetable = Timetable(f"*/10 {hour} * * *", zone)
+        expected = [at for at, on in clock.items() if on.hour == hour and on.minute % 10 == 0]
+        assert timetable.between(min(clock), max(clock) + 1, 100) == (len(expected), expected)
+        for at in range(min(clock), expected[-1], 900_000):
+            assert timetable.after(at) == min(each for each in expected if each > at)

@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import faulthandler
 import sys
 import tempfile
 import time
@@ -11,6 +12,7 @@ from pathlib import Path
 from tests.property.requests.trial import Coverage, Trial, Violation
 
 STEPS = 1500
+SEED_SECONDS_MAX = 600
 
 
 def main() -> int:
@@ -22,6 +24,9 @@ def main() -> int:
     coverage, seed, violations = Coverage(), arguments.seed, 0
     deadline = time.monotonic() + arguments.seconds
     while seed == arguments.seed or time.monotonic() < deadline:
+        # The member shares this thread, so an endless loop in it would also stop every timeout.
+        print(f"seed {seed}", flush=True)
+        faulthandler.dump_traceback_later(SEED_SECONDS_MAX, exit=True)
         with tempfile.TemporaryDirectory() as folder:
             try:
                 asyncio.run(Trial(seed, Path(folder), coverage).run(STEPS))
