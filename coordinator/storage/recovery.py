@@ -272,7 +272,7 @@ class _Scan:
             return
         tail = classify_tail(image, offset, used, header)
         if tail is Tail.ALTERED:
-            raise LogDamaged(path, offset, "the last record was fully written, but is damaged")
+            raise LogDamaged(path, offset, "the last record was altered after it was written")
         if tail is Tail.STRAY:
             self._report_stray(path, used - 1)
 

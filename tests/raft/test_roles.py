@@ -287,7 +287,7 @@ def test_messages_are_checked_before_they_are_sent() -> None:
         raft.send(Message(MessageType.MSG_VOTE, 2))
     with pytest.raises(InvariantBroken, match="must not be set"):
         raft.send(Message(APP, 2, term=1))
-    with pytest.raises(InvariantBroken, match="sender"):
+    with pytest.raises(InvariantBroken, match="to itself"):
         raft.send(Message(MessageType.MSG_HEARTBEAT, 1))
 
 

@@ -185,7 +185,7 @@ def test_an_unusable_key_fails_at_startup(tmp_path: Path, method: str) -> None:
 @pytest.mark.parametrize(
     ("text", "wrong"),
     [
-        ("paseto", "simple, or jwt"),
+        ("paseto", "`simple`, or `jwt`"),
         ("jwt,ttl", "NAME=VALUE"),
         ("jwt,ttl=", "NAME=VALUE"),
         ("jwt,key=x", "the supported options are"),

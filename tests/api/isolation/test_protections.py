@@ -227,7 +227,9 @@ async def test_hidden_messages_are_not_deleted_with_their_group(
     await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
     rewind, remove = ConsumerGroupRewind(*group, "latest"), ConsumerGroupRemove(*group)
     for user, request in (("operator", rewind), ("operator", remove), ("creator", remove)):
-        with pytest.raises(PermissionDenied, match="topic:operate on the former") as refused:
+        with pytest.raises(
+            PermissionDenied, match="former patterns, so this needs topic:operate"
+        ) as refused:
             await ask(member, user, request)
         assert hidden not in f"{refused.value} {refused.value.details}"
     info = await ask(member, ROOT, ConsumerGroupGet(*group))

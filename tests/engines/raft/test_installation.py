@@ -342,7 +342,7 @@ async def test_later_snapshot_replaces_an_incomplete_one(target: Target):
     await first.write(chunks[0])
     await first.write(chunks[1])
     second = target.receiver.open(LEADER, target.head())
-    with pytest.raises(StorageError, match="abandoned"):
+    with pytest.raises(StorageError, match="superseded"):
         await first.write(chunks[2])
     for chunk in chunks[:2]:
         await second.write(chunk)

@@ -473,7 +473,7 @@ def test_foreign_batches_stop_the_replicas():
     nothing."""
     cluster = Cluster()
     cluster.system.append("strange", cluster.system.end, b"\x93\x01")
-    with pytest.raises(LogRefused, match="no replica"):
+    with pytest.raises(LogRefused, match="unreadable batch"):
         cluster.replicas[0].follow()
 
 

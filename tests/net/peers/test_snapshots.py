@@ -326,7 +326,7 @@ async def test_an_undeliverable_snapshot_fails_with_the_cause(machine: Machine) 
     with pytest.raises(PeerUnreachable):
         await send(one, Source([b"x"]))
     one.network.set_peers({2: []})
-    with pytest.raises(PeerUnreachable, match="no address"):
+    with pytest.raises(PeerUnreachable, match="no known address"):
         await send(one, Source([b"x"]))
 
 

@@ -61,7 +61,7 @@ async def test_a_peer_without_a_trusted_certificate_is_rejected(
     plain = await machine.member(2)
     with pytest.raises(PeerUnreachable):
         await plain.network.inquire(one.url.replace("https", "http"))
-    with pytest.raises(PeerUnreachable, match="no certificates"):
+    with pytest.raises(PeerUnreachable, match="no peer certificates"):
         await plain.network.inquire(one.url)
     with pytest.raises(PeerUnreachable):
         await one.network.inquire(plain.url.replace("http", "https"))

@@ -239,7 +239,7 @@ async def two(first: int, second: int) -> None:
     [
         (plain, r"define it with `async def`, or pass `lambda: asyncio.to_thread\(plain\)`"),
         (lambda: plain(), r"must return a coroutine, such as `asyncio.to_thread\(function\)`"),
-        (two, "bind the other arguments with `functools.partial`"),
+        (two, "bind its other arguments with `functools.partial`"),
         ("migrate", "expected a function, got 'migrate'"),
     ],
 )

@@ -113,7 +113,7 @@ async def test_a_cancellation_within_a_handler_fails_only_its_request(caller: Cl
 
     async with caller.topics.serve("work") as questions:
         serving = asyncio.ensure_future(questions.handle(answer))
-        with pytest.raises(AnswerFailed, match="cancelled"):
+        with pytest.raises(AnswerFailed, match="canceled"):
             await ask(caller)
         assert (await caller.topics.request("work", "next", timeout=NEVER)).payload == b"done"
     await serving

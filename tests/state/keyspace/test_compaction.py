@@ -262,7 +262,7 @@ def test_damage_is_found_when_loading() -> None:
     ):
         with pytest.raises(Internal, match=text):
             feed(stored, bad, meta)
-    with pytest.raises(Internal, match="above"):
+    with pytest.raises(Internal, match="newer than"):
         feed(stored, rows, KeyspaceMeta(5, 0, meta.bytes_used, meta.digest))
     stored.leases.clear()
     with pytest.raises(Internal, match=r"a key refers to missing lease 0+[78]"):
