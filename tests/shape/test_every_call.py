@@ -119,7 +119,7 @@ def missing(uses: Uses) -> Iterator[str]:
             given = uses.arguments[path]
             if any(isinstance(word, str) and word not in parameters for word in given):
                 # A further keyword is a use of the `**` parameter, if there is one.
-                given = given | {str(inspect.getfullargspec(function).varkw)}
+                given = given | {str(inspect.getfullargspec(inspect.unwrap(function)).varkw)}
             for place, parameter in enumerate(parameters):
                 if path in uses.arguments and not {place, parameter} & given:
                     yield f"{path}({parameter}=)"

@@ -117,12 +117,12 @@ async def test_waiting_uses_a_fixed_number_of_sessions(pair: Pair, open_log: Ope
     await attempt(log.append("2", 1, b"x"))
     for _ in range(10):
         (error,) = await attempt(log.append("2", 1, b"x"))
-        assert "waits for a synchronous standby" in error
+        assert "is waiting for a synchronous standby" in error
     overdue = f"{waiting} AND query_start < now() - interval '3 s'"
     while not await administer(pair.primary, overdue):
         pass
     (error,) = await attempt(restarted.append("3", 1, b"x"))
-    assert "waits for a synchronous standby" in error
+    assert "is waiting for a synchronous standby" in error
     assert await administer(pair.primary, waiting) == 1
     assert await administer(pair.primary, SESSIONS) <= SESSIONS_MAX
     await asyncio.to_thread(pair.standby.start)
