@@ -126,7 +126,7 @@ class ServiceRecords:
     def _check_change(self, op: Put | Delete) -> None:
         zone = self._zone_containing(op.key, op.range_end if isinstance(op, Delete) else b"")
         if zone is not None:
-            raise _refusal(zone, "cannot be written: register instances instead")
+            raise _refusal(zone, "can't be written: register instances instead")
 
     def _check_txn(self, txn: Txn) -> None:
         pending: list[Any] = [txn]
@@ -196,5 +196,5 @@ def _merged(op: Range, stored: RangeResult, records: list[KeyValue]) -> RangeRes
 def _refusal(zone: Zone, reason: str) -> InvalidRequest:
     keys = zone.prefix.decode()
     return InvalidRequest(
-        f"keys below {keys} are generated from registered services and {reason}", field="key"
+        f"keys below {keys} are made of registered services and {reason}", field="key"
     )

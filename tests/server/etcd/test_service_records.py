@@ -136,7 +136,7 @@ async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, sessio
         (TXN, {"failure": [{"request_txn": {"success": [written]}}]}),
     ]
     for path, fields in writes:
-        with pytest.raises(Refused, match="3: .*registered services and cannot be written"):
+        with pytest.raises(Refused, match="3: .*registered services and can't be written"):
             await grpc.call(path, **fields)
     for part in ({"success": [read]}, {"compare": [{"key": host, "version": 1}]}):
         with pytest.raises(Refused, match="3: .*cannot be read in a transaction"):
