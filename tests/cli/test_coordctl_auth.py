@@ -114,7 +114,7 @@ def test_auth_init_creates_root_and_enables_authentication() -> None:
         with Client(server.url, auth=Password("root", password)) as client:
             assert client.auth.whoami().roles == ["root"]
         again = run_at(server.url, "--user", f"root:{password}", "auth", "init", "--generate")
-        assert again == (1, "", "Error: authentication is enabled already\n")
+        assert again == (1, "", "Error: authentication is already enabled\n")
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from tests.support.processes import START_SECONDS
 KEYS = "/v1/kv?prefix="
 MESSAGES = "/v1/topics/kept.a/messages"
 SAME = (KEYS, "/v1/kv?prefix=&revision=5", "/v1/topics", MESSAGES)
-ALIKE = ("/v1/leases", "/v1/services", "/v1/locks", "/v1/cluster/members", "/v1/auth/users")
+ALIKE = ("/v1/leases", "/v1/services", "/v1/locks", "/v1/cluster/members", "/v1/users")
 """These tell how much time is left, too."""
 SINCE = {
     2: ("/v1/jobs", "/v1/schedules"),
@@ -84,7 +84,8 @@ def check(release: Release, before: dict[str, Any], after: dict[str, Any]) -> No
         assert (status, {name: answer.get(name) for name in before[path][1]}) == before[path]
     for path in before.keys() - set(SAME):
         answer, later = (list(answers[path]) for answers in (before, after))
-        assert missing(answer, later, path, exact=release.can_return) == []
+        differences = missing(answer, later, path, exact=release.can_return)
+        assert not differences, differences
 
 
 def fill(release: Release, server: CoordinatorProcess, first: int, end: int) -> None:
