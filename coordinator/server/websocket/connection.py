@@ -277,7 +277,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             except CoordinatorError as error:
                 self.refuse(error)
                 return
-        elif not (self._is_greeted or (self.named is not None and self.named.has_result)):
+        elif not self._has_said_hello():
             self.close(CloseCode.POLICY_VIOLATION, "no hello")
             return
         self._timer = self._loop.call_later(limits.ping_s, self._tick)
@@ -301,6 +301,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._needs_ping() and not self.transport.is_closing():
             self.transport.write(_PING)
         self._was_idle = True
+
+    def _has_said_hello(self) -> bool:
+        """Whether the client has done its part of the greeting; the answer may be pending."""
+        is_pending = self.greeting is not None and not self.greeting.is_answered
+        return is_pending or self._is_greeted or (self.named is not None and self.named.has_result)
 
     def _needs_ping(self) -> bool:
         """Whether a ping is needed, to test the client or to keep proxies from timing out."""

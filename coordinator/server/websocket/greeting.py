@@ -187,6 +187,7 @@ class Greeting:
 
     Attributes:
         features: The optional features that the client supports.
+        is_answered: Whether the client has been sent a result or an error.
         is_early: Whether the greeting was answered early, with the registration still pending. The
             client is notified when it completes.
     """
@@ -196,7 +197,7 @@ class Greeting:
         self._id = id
         self._hello = hello
         self.features = frozenset(hello.features)
-        self._is_answered = self.is_early = False
+        self.is_answered = self.is_early = False
 
     def register(self) -> None:
         """Register the client through the log, which gives a new client its id."""
@@ -217,7 +218,7 @@ class Greeting:
 
     def _check_leader(self) -> None:
         """Answer without registration if no leader can be reached, so that the client may read."""
-        if self._is_answered or self._connection.is_closed:
+        if self.is_answered or self._connection.is_closed:
             return
         if self._connection.node.cluster.reaches_leader():
             self._schedule_leader_check()
@@ -230,7 +231,7 @@ class Greeting:
         connection, hello = self._connection, self._hello
         if ALONE not in self.features:
             return False
-        if self._is_answered:
+        if self.is_answered:
             connection.announce()
         else:
             cluster = connection.node.cluster
@@ -251,13 +252,13 @@ class Greeting:
             and self._stay_without_space()
         ):
             return
-        if self._is_answered:  # The leader was lost meanwhile.
+        if self.is_answered:  # The leader was lost meanwhile.
             if self.is_early:
                 self.is_early = False
                 self._connection.announce()
             return
         if outcome.error is not None:
-            self._is_answered = True
+            self.is_answered = True
             self._connection.fail(self._id, refusal(outcome.error))
             return
         client: ClientRegister = outcome.result
@@ -273,7 +274,7 @@ class Greeting:
             return True
         self.is_early = ALONE in self.features
         if self.is_early:
-            if not self._is_answered:
+            if not self.is_answered:
                 self.stay()
             asyncio.get_running_loop().call_later(NO_SPACE_RETRY_SECONDS, self.register)
         return self.is_early
@@ -281,7 +282,7 @@ class Greeting:
     def _answer(
         self, revision: int, client: int, *, is_known: bool, alone: tuple[int, list[int]] = (0, [])
     ) -> None:
-        self._is_answered = True
+        self.is_answered = True
         node, limits = self._connection.node, self._connection.limits
         leaderless_ms, reached = alone
         result = HelloResult(

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.server.server import HAND_OVER_CLIENTS
+from coordinator.server.websocket.greeting import Greeting
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.cluster import STANDBY, Hello, HelloResult
 from coordinator_sdk.protocol.frames import Failure
@@ -43,6 +44,25 @@ async def test_a_standby_writes_nothing_and_has_no_slot_until_it_is_promoted(tmp
         assert (await socket.greet()).client
         assert isinstance(await socket.call(Put(b"a", b"1"), PutResult), PutResult)
         await until(lambda: (slots.connections, len(slots.standbys)) == (1, 0))
+
+
+@pytest.mark.parametrize("is_standby", [True, False])
+async def test_the_greeting_timeout_spares_a_client_that_waits_for_its_registration(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_standby: bool
+):
+    """A standby's periodic check can fall into even the shortest registration."""
+    async with running(tmp_path, limits=few(ping_s=1.0)) as member, AsyncExitStack() as stack:
+        socket = await stack.enter_async_context(member.web_socket(greet=False))
+        if is_standby:
+            await socket.call(Hello(features=[STANDBY]), HelloResult)
+        register, delayed = Greeting.register, asyncio.Queue[Greeting]()
+        monkeypatch.setattr(Greeting, "register", lambda self: delayed.put_nowait(self))
+        answer = asyncio.create_task(socket.greet())
+        greeting = await delayed.get()
+        async with member.web_socket(greet=False) as silent:
+            await silent.closed()  # By now, the member has checked the older connection too.
+        register(greeting)
+        assert (await answer).client
 
 
 async def test_a_standby_serves_no_request(tmp_path: Path):
