@@ -7,6 +7,9 @@
 set -eu
 
 folder=${1:-.data/compat-clients}
+# The packages of conda-forge store their prefix, so it must be absolute.
+mkdir -p "$folder"
+folder=$(cd "$folder" && pwd)
 [ $# = 0 ] || shift
 names=${*:-dynamo kubernetes mooncake node patroni rabbitmq seaweedfs tooz traefik}
 python=${PYTHON:-python3}
@@ -59,7 +62,6 @@ from_npm() {
     npm install --prefix "$folder/$name" --no-audit --no-fund --ignore-scripts "$@"
 }
 
-mkdir -p "$folder"
 for name in $names; do
     case $name in
     consul) make_one consul from_conda_forge consul=1.7.3 ;;

@@ -5,6 +5,9 @@
 set -eu
 
 folder=${1:-.data/compat-clients}
+# The packages of conda-forge store their prefix, so it must be absolute.
+mkdir -p "$folder"
+folder=$(cd "$folder" && pwd)
 python=${PYTHON:-python3}
 
 make_one() {
@@ -20,7 +23,6 @@ make_one() {
     echo "$*" >"$folder/$name/.made"
 }
 
-mkdir -p "$folder"
 make_one modern 'aetcd==1.0.0' 'etcd3gw==2.7.0' 'etcd-client-py==0.5.1' \
     pytest pytest-asyncio pytest-mock
 make_one etcd3 'etcd3==0.12.0' 'protobuf<3.21' 'tenacity<7' pytest hypothesis mock pyyaml pifpaf

@@ -8,6 +8,9 @@ if ! command -v micromamba >/dev/null 2>&1; then
     echo "pythons: micromamba is missing; those on the PATH and of pyenv will do for the tests"
     exit 0
 fi
+# Python stores its prefix, and rejects a relative one in the path of its time zone data.
+mkdir -p "$folder"
+folder=$(cd "$folder" && pwd)
 for version in 3.11 3.12 3.13 3.14; do
     if [ -x "$folder/$version/bin/python" ]; then
         continue
