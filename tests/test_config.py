@@ -243,6 +243,13 @@ def test_a_public_address_needs_an_access_setting(url: str) -> None:
     assert resolve({"listen-client-urls": url, "require-auth": "true"}, {}).require_auth
 
 
+def test_an_invalid_listen_url_is_not_also_blamed_on_the_advertised_one() -> None:
+    (found,) = problems(listen_client_urls="127.0.0.1:2379")
+    assert found.startswith("--listen-client-urls")
+    (found,) = problems(advertise_client_urls="db.example:2379")
+    assert found.startswith("--advertise-client-urls")
+
+
 def test_a_yaml_file_is_rejected_with_the_expected_format(tmp_path: Path) -> None:
     (tmp_path / "c.yaml").write_text("name: m1\n")
     assert "must be TOML" in problems(config_file=str(tmp_path / "c.yaml"))[0]

@@ -17,9 +17,12 @@ if TYPE_CHECKING:
 
 def problems(config: Config) -> list[str]:
     """Return all problems of the settings."""
+    # By default the listen URLs are advertised, and their problems are reported only once.
+    listened = config.listen_client_urls
+    advertised = tuple(url for url in config.advertise_client_urls if url not in listened)
     return [
         *_url_problems("listen-client-urls", config.listen_client_urls),
-        *_url_problems("advertise-client-urls", config.advertise_client_urls),
+        *_url_problems("advertise-client-urls", advertised),
         *_url_problems("listen-metrics-urls", config.listen_metrics_urls),
         *_url_problems("listen-peer-urls", config.listen_peer_urls),
         *_url_problems("initial-advertise-peer-urls", config.initial_advertise_peer_urls),
