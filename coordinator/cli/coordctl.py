@@ -184,7 +184,8 @@ async def _run(context: Context) -> int | None:
 def _usage_hint(context: Context) -> str:
     program = f"coordctl {getattr(context.flags, 'command_name', '')}".rstrip()
     shown = [f"Example: {line}" for line in examples.of(program)[:1]]
-    return "\n".join([*shown, f"Quote an argument that contains spaces. See `{program} --help`."])
+    quoting = "Quote an argument that contains a space, `>` or `*`, which the shell interprets."
+    return "\n".join([*shown, quoting, f"See `{program} --help`."])
 
 
 def _fail(message: str, status: int, words: list[str], hint: str = "") -> int:

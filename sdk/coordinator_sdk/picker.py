@@ -338,7 +338,10 @@ class Picker:
         """Explain why no instance can be chosen."""
         instances = sorted((self._seen or {}).values(), key=lambda instance: instance.instance)
         if not instances:
-            return f"no instance of service {self._service!r} is registered"
+            return (
+                f"no instance of service {self._service!r} is registered: start one, or check the "
+                "name with `coordctl service ls`"
+            )
         reasons = [
             f"{instance.instance}{f' at {host_of(instance)}' if instance.address else ''} "
             + (tried.get(instance.instance) or self._why_excluded(instance))

@@ -42,7 +42,15 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
         return (yield)
     before = holdings.held()
     item.stash[_HAS_FAILED] = True  # unless the end is reached
-    result = yield
+    try:
+        result = yield
+    except Exception as error:
+        if "coroutine" in str(error) and "coordinator_client" in getattr(item, "fixturenames", ()):
+            error.add_note(
+                "`coordinator_client` is asynchronous: await its calls in an `async def` test, or "
+                "use `coordinator_sync_client`."
+            )
+        raise
     held = holdings.held()
     _fail_on_leaks(
         item, {dependent: held[dependent] for dependent in held if dependent not in before}

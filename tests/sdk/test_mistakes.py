@@ -240,6 +240,7 @@ async def test_mistakes_with_a_plain_websocket_are_explained(
     ("line", "hint"),
     [
         ("topic publish a hello world", "Quote an argument"),
+        ("topic subscribe orders. earliest", "`>`"),
         ("lease grant 10s", "Example: coordctl lease grant"),
         ("put a b --lease 60", "coordctl lease grant SECONDS"),
         ("auth enable", "coordctl user add root"),
@@ -252,6 +253,11 @@ def test_coordctl_adds_hints_only_on_a_terminal(
         monkeypatch.setattr(sys.stderr, "isatty", functools.partial(bool, is_terminal))
         assert coordctl.main(["--endpoints", coordinator_server.url, *line.split()]) != 0
         assert (hint in capsys.readouterr().err) == is_terminal
+
+
+def test_importing_the_client_from_the_server_names_the_sdk() -> None:
+    with pytest.raises(ImportError, match="from coordinator_sdk import Client"):
+        from coordinator import Client  # type: ignore[attr-defined]  # noqa: F401
 
 
 async def test_async_with_on_the_synchronous_client_is_explained(

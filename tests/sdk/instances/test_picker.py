@@ -106,7 +106,7 @@ def test_at_most_half_of_the_instances_are_ejected() -> None:
 def test_no_instance_explains_why_each_is_unavailable() -> None:
     """The error lists the registered instances, and why each takes no calls."""
     world = World()
-    with pytest.raises(NoInstance, match="no instance of service 'web' is registered"):
+    with pytest.raises(NoInstance, match="no instance of service 'web' is registered: start one"):
         world.picker.pick()
     world = World(
         instance("a", status="maintenance", status_reason="new disk"),

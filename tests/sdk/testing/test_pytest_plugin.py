@@ -48,6 +48,25 @@ def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Pa
     project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=6)
 
 
+def test_a_test_that_does_not_await_the_client_is_told_the_fix(project: pytest.Pytester) -> None:
+    project.makepyfile(
+        """
+        from contextlib import closing
+
+        def test_get(coordinator_client):
+            with closing(coordinator_client.kv.get("a")) as stored:
+                assert stored.value
+
+        def test_other_failure(coordinator_client):
+            assert 1 == 2
+        """
+    )
+    for name, has_hint in (("test_get", True), ("test_other_failure", False)):
+        result = project.runpytest_inprocess("-p", "no:cacheprovider", "-k", name)
+        result.assert_outcomes(failed=1)
+        assert ("use `coordinator_sync_client`" in result.stdout.str()) == has_hint
+
+
 def test_tests_are_isolated_from_each_other(
     project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
