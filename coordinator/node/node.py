@@ -212,7 +212,10 @@ class Node:
             ended.cancel()
 
     async def _join(self) -> None:
-        if not await self._wait_for_leader():
+        has_leader = await self._wait_for_leader()
+        # A leader proposes its quota now, because clients can write before the first tick.
+        self.containment.call_each((self._keep_house,))
+        if not has_leader:
             _log.warning("%s; serving this member's local state until then", self.awaited())
         elif await self._publish_member():
             await self._wait_for_first_format()

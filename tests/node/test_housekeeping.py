@@ -1,10 +1,16 @@
 """What a leader proposes on its own: compaction and the quota."""
 
+from pathlib import Path
+
+import pytest
+
 from coordinator.node.housekeeping import HistoryRetention, Housekeeping
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import QuotaSet
-from coordinator_sdk.protocol.kv import Compact
+from coordinator_sdk import NoSpace
+from coordinator_sdk.protocol.kv import Compact, Put
 from tests.support.formats import new_machine
+from tests.support.member import running
 
 QUOTA = 2 << 30
 
@@ -106,3 +112,14 @@ def test_halving_ignores_skipped_revisions() -> None:
         txn.put(0, b"key", b"v" * 1000)
         txn.commit()
     assert due(machine, HistoryRetention(history_bytes=50_000)) == [Compact(keyspace.revision - 50)]
+
+
+async def test_the_configured_quota_applies_to_the_first_writes(tmp_path: Path) -> None:
+    """A member does not wait for its first tick, whether it is new or has a raised quota."""
+    timing = {"heartbeat_interval": 5000, "election_timeout": 50_000}
+    async with running(tmp_path, quota_backend_bytes=1 << 20, **timing) as member:
+        await member.node.execute(Put(b"first", bytes(1 << 20)))
+        with pytest.raises(NoSpace):
+            await member.node.execute(Put(b"second", b"value"))
+    async with running(tmp_path, quota_backend_bytes=2 << 20, **timing) as member:
+        await member.node.execute(Put(b"second", b"value"))

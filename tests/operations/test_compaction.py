@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.wire.command import QuotaSet
 from coordinator_sdk import Client
 from coordinator_sdk.ops import put
 from coordinator_sdk.testing import free_port
@@ -58,7 +57,6 @@ async def test_history_never_uses_up_the_quota(tmp_path: Path):
     quota, value = 1 << 20, b"v" * 100_000
     peers = (f"http://127.0.0.1:{free_port()}",)
     async with running(tmp_path, quota_backend_bytes=quota, listen_peer_urls=peers) as member:
-        await member.node.execute(QuotaSet(quota))
         async with Client(f"http://127.0.0.1:{member.port}") as client:
             for _ in range(10):
                 await asyncio.gather(*(client.kv.put("key", value) for _ in range(5)))
