@@ -27,7 +27,7 @@ FRAMEWORKS = ["apscheduler", "celery", "django", "flask", "sqlalchemy", "taskiq"
 PAGES = {name: "web-frameworks" if name in ("flask", "django") else name for name in FRAMEWORKS}
 
 SHOP = """
-import time
+import signal, time
 from tasks import app, client
 
 app.conf.beat_scheduler = "coordinator"
@@ -43,6 +43,9 @@ def late():
 
 @app.task(time_limit=5)
 def stuck():
+    # Die without cleanup. Celery's handler would release the lock, and then write to the pool's
+    # result queue, which stays locked if Celery's SIGKILL arrives during that write.
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
     with client.locks.lock("stuck", ttl=1):
         client.kv.put("stuck", "works")
         time.sleep(600)
