@@ -1,6 +1,7 @@
 """What a leader proposes on its own: compaction and the quota."""
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -116,7 +117,7 @@ def test_halving_ignores_skipped_revisions() -> None:
 
 async def test_the_configured_quota_applies_to_the_first_writes(tmp_path: Path) -> None:
     """A member does not wait for its first tick, whether it is new or has a raised quota."""
-    timing = {"heartbeat_interval": 5000, "election_timeout": 50_000}
+    timing: dict[str, Any] = {"heartbeat_interval": 5000, "election_timeout": 50_000}
     async with running(tmp_path, quota_backend_bytes=1 << 20, **timing) as member:
         await member.node.execute(Put(b"first", bytes(1 << 20)))
         with pytest.raises(NoSpace):
