@@ -287,6 +287,8 @@ class Comparison:
                 _log.info("member %016x no longer differs", member)
                 continue
             self.wrong[member] = difference
+            if member not in self._reported_members:
+                self._alarms_due_ms = 0  # Its rebuild may end before the next periodic check.
             if str(difference) != str(reported) or member not in self._reported_members:
                 text = "the state of member %016x differs from the majority's %s"
                 _log.error(text, member, difference)

@@ -64,6 +64,21 @@ def test_a_diverged_member_is_rebuilt(leads: bool):
     play(scene)
 
 
+@pytest.mark.parametrize("delay", [1.0, 1.25, 1.5, 1.75])
+def test_a_quick_rebuild_still_raises_the_alarm(delay: float):
+    """The rebuild can begin and end between two of the leader's periodic alarm checks."""
+
+    async def scene(members: VirtualCluster) -> None:
+        await write(members)
+        await compared(members)
+        await asyncio.sleep(delay)  # Virtual time.
+        spoil(members.followers()[0])
+        await write(members)
+        await members.until(lambda: members.leader().machine.alarms)
+
+    play(scene)
+
+
 def test_a_diverged_member_serves_nothing_after_a_restart():
     """A diverged member that stops or loses power before its rebuild still serves no requests after
     it restarts."""
