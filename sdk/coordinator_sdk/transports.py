@@ -187,7 +187,8 @@ class _Attempts:
             except (httpx.InvalidURL, ValueError):
                 pick.end(is_error=None)
                 self._tried[pick.instance.instance] = (
-                    "has an address that is not a host name or IP address"
+                    "has an address that is not a host name or IP address "
+                    "(register the host and the port separately)"
                 )
                 continue
             # An instance's certificate is issued for the name of its service.

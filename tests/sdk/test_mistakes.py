@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -17,13 +18,14 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from coordinator.cli import coordctl
-from coordinator_sdk import Client, InvalidRequest, LockLost, NotHeld, testing
+from coordinator_sdk import Client, ConnectFailed, InvalidRequest, LockLost, NotHeld, testing
 from coordinator_sdk.config import Configuration
 from coordinator_sdk.schedules import Schedules
 from coordinator_sdk.services import Services
 from coordinator_sdk.testing import free_port
 from coordinator_sdk.topics import Topics
 from coordinator_sdk.web import _options, _own_ports, _served_port, coordinated
+from tests.support.member import running
 from tests.support.waiting import block_until
 
 
@@ -319,9 +321,10 @@ def test_a_call_in_another_librarys_style_shows_the_usage(coordinator_sync_clien
 def test_other_brokers_patterns_are_explained(coordinator_sync_client: Any, caplog: Any) -> None:
     with pytest.raises(InvalidRequest, match="subscribe to each topic"):
         coordinator_sync_client.topics.subscribe(["a", "b"])
-    for pattern in ("c#.>", "orders.#"):
+    for pattern in ("c#.>", "orders.#", "orders/#", "orders/+/created"):
+        caplog.clear()
         with coordinator_sync_client.topics.subscribe(pattern):
-            assert ("the wildcards are" in caplog.text) == (pattern == "orders.#")
+            assert ("the wildcards are" in caplog.text) == (pattern != "c#.>")
 
 
 def test_a_fault_outside_a_with_block_warns(
@@ -336,3 +339,23 @@ def test_a_fault_outside_a_with_block_warns(
 def test_a_quoted_command_is_explained(coordinator_server: Any, capsys: Any) -> None:
     assert coordctl.main(["--endpoints", coordinator_server.url, "lock", "a", "echo hi"]) == 127
     assert "remove the quotes" in capsys.readouterr().err
+
+
+async def test_a_peer_port_as_the_endpoint_is_explained(tmp_path: Path) -> None:
+    url = f"http://127.0.0.1:{free_port()}"
+    async with running(tmp_path, listen_peer_urls=(url,)):
+        with pytest.raises(ConnectFailed, match="not HTTP.*not the peer port"):
+            async with Client(url, connect_timeout=1):
+                pass
+
+
+def test_an_event_source_on_a_route_without_a_stream_is_explained(coordinator_server: Any) -> None:
+    for target, accept, is_explained in (
+        ("orders?start=earliest", "text/event-stream", True),
+        ("orders?start=earliest", "*/*", False),
+        ("orders/subscribe?strat=earliest", "text/event-stream", False),
+    ):
+        url = f"{coordinator_server.url}/v1/topics/{target}"
+        response = httpx.get(url, headers={"accept": accept}, trust_env=False)
+        assert response.status_code == 400
+        assert ("does not stream" in response.text) == is_explained

@@ -40,7 +40,7 @@ from coordinator.api.http.errors import JSON_TYPE, NOSNIFF, ErrorBody, answer_er
 from coordinator.api.http.headers import age_header, member_headers
 from coordinator.api.http.lazy_routes import LazyRouter
 from coordinator.api.http.list_reads import IF_NONE_MATCH, NOT_MODIFIED, serve_list
-from coordinator.api.http.streaming import StandsStill, answer_stream
+from coordinator.api.http.streaming import EVENTS_TYPE, StandsStill, answer_stream
 from coordinator.api.http.targets import Parameters
 from coordinator.api.http.tracing import traced
 from coordinator.api.route import Route
@@ -112,7 +112,8 @@ class JsonRoute(APIRoute):
 
         operation = self.operation_id or self.name
         is_open = operation in OPEN_ROUTES
-        parameters = Parameters(self.dependant)
+        content = self.responses.get(200, {}).get("content", ())
+        parameters = Parameters(self.dependant, is_stream=EVENTS_TYPE in content)
 
         async def handle(request: Request) -> Response:
             header = request.headers.get("traceparent")
@@ -123,7 +124,7 @@ class JsonRoute(APIRoute):
         async def answer(request: Request) -> Response:
             if not is_open and request.app.state.node.machine.auth.enabled:
                 await require_user(request)
-            parameters.check(request.scope["query_string"])
+            parameters.check(request.scope)
             try:
                 if request.method in ("POST", "PUT", "PATCH") and self.body_field is not None:
                     request = _StrictRequest(request.scope, request.receive)
@@ -330,7 +331,7 @@ def stream_content(items: Sequence[type[Struct]]) -> dict[str, Any]:
         _ANSWERS[item.__name__] = item
     refs = [{"$ref": f"#/components/schemas/{item.__name__}"} for item in kinds]
     text = {"schema": {"type": "string", "description": "Events, each with one item as its data."}}
-    return {"text/event-stream": text, "application/x-ndjson": {"schema": {"anyOf": refs}}}
+    return {EVENTS_TYPE: text, "application/x-ndjson": {"schema": {"anyOf": refs}}}
 
 
 def operation_id(kind: type[Struct]) -> str:

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 _QUOTED_SLASH: Final = re.compile(rb"%2[Ff]")
 _SLASH_PLACEHOLDER: Final = "\udc2f"
 """Replaces an escaped slash while routes are matched; no decoded path contains it."""
+_ACCEPTS_EVENTS: Final = (b"accept", b"text/event-stream")
+"""The header that ``EventSource`` sends."""
 NAME_CHARACTERS_MAX: Final = 100
 
 
@@ -54,25 +56,32 @@ class Parameters:
 
     Args:
         dependant: FastAPI's analysis of the route.
+        is_stream: Whether the route responds with a stream.
     """
 
-    def __init__(self, dependant: Dependant) -> None:
+    def __init__(self, dependant: Dependant, *, is_stream: bool) -> None:
+        self._is_stream = is_stream
         self._query_names = tuple(field.alias for field in dependant.query_params)
         models = [field.field_info.annotation for field in dependant.body_params]
         self._in_body = {name for model in models for name in getattr(model, "model_fields", ())}
 
-    def check(self, query: bytes) -> None:
+    def check(self, scope: Scope) -> None:
         """Check that the route knows every query parameter.
 
         Raises:
             InvalidRequest: A parameter is unknown, and its name does not begin with ``_``.
         """
-        if query:
-            check_parameters(query, self._query_names, self._in_body)
+        if query := scope["query_string"]:
+            lacks_stream = not self._is_stream and _ACCEPTS_EVENTS in scope["headers"]
+            check_parameters(query, self._query_names, self._in_body, lacks_stream=lacks_stream)
 
 
 def check_parameters(
-    query: bytes, names: Collection[str], in_body: Collection[str] = frozenset()
+    query: bytes,
+    names: Collection[str],
+    in_body: Collection[str] = frozenset(),
+    *,
+    lacks_stream: bool = False,
 ) -> None:
     """Check that every query parameter is known, and suggest the nearest name.
 
@@ -80,6 +89,7 @@ def check_parameters(
         query: The query of a request.
         names: The route's query parameters.
         in_body: The fields of the route's body.
+        lacks_stream: Whether the request asks for a stream, which the route does not provide.
 
     Raises:
         InvalidRequest: A parameter is unknown, and its name does not begin with ``_``.
@@ -88,7 +98,9 @@ def check_parameters(
         if name in names or name.startswith("_"):
             continue
         shown = name[:NAME_CHARACTERS_MAX]
-        if name in in_body:
+        if lacks_stream:
+            hint = "it does not stream, so use one that does, such as /v1/topics/NAME/subscribe"
+        elif name in in_body:
             hint = "it belongs in the body"
         elif nearest := get_close_matches(shown, names, 1):
             hint = f"did you mean {nearest[0]!r}?"

@@ -113,7 +113,8 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
         return ConnectFailed(f"{', '.join(urls)} refused this client{why}", endpoints=[*urls])
     advice = "start one with `make run` or `coordinator serve`"
     if isinstance(last_error, ConnectionLost) and last_error.details.get("is_stranger"):
-        why, advice = f", but another program does{why}", "check that the port is correct"
+        why = f", but another program or protocol does{why}"
+        advice = "check that the port is correct: it must be the client port, not the peer port"
     if [*urls] == [DEFAULT_ENDPOINT]:
         advice += "; if it runs elsewhere, set COORDINATOR_ENDPOINTS or pass its URL to the client"
     return ConnectFailed(

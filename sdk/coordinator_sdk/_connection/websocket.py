@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 
 MESSAGE_BYTES_MAX = 2 * 1024 * 1024 * 1024
 """Current members split large items into parts; older ones may send this much in one message."""
+_NOT_HTTP = "the server's response is not HTTP"
 _HEAD_BYTES_MAX = 65_536
 _BINARY_FINAL = 0x82  # the first byte of an unfragmented binary frame
 _TLS_ALERT = 0x15  # the first byte of a TLS alert record
@@ -131,6 +132,8 @@ class WebSocket(asyncio.Protocol):
         error = self._error or exc
         if not self._is_open and not self._partial and not isinstance(error, SSLError):
             error = self._error or ConnectionLost(explain_silence(self.endpoint))
+        elif not self._is_open and not b"HTTP/".startswith(self._partial[:5]):
+            error = self._error or ConnectionLost(_NOT_HTTP, is_stranger=True)
         if error is None:
             code, reason = self._core.close_code, self._core.close_reason
             error = ConnectionLost(f"the server closed the connection ({code}) {reason}".rstrip())
@@ -210,7 +213,7 @@ class WebSocket(asyncio.Protocol):
         end = self._partial.find(b"\r\n\r\n") + 4
         if end < 4:
             if len(self._partial) > _HEAD_BYTES_MAX:
-                self.abort(ConnectionLost("the server's response is not HTTP", is_stranger=True))
+                self.abort(ConnectionLost(_NOT_HTTP, is_stranger=True))
             return
         head, rest = bytes(self._partial[:end]), bytes(self._partial[end:])
         self._core.receive_data(head)

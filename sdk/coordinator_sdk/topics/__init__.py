@@ -134,9 +134,11 @@ def _check_pattern(pattern: object) -> None:
             "topic separately",
             field="pattern",
         )
-    if {"#", "+"} & set(str(pattern).split(".")):  # These are valid in a topic's name.
+    if {"#", "+"} & set(str(pattern).replace("/", ".").split(".")):  # All are valid in a name.
         logging.getLogger("coordinator_sdk").warning(
-            "pattern %r: `#` and `+` match only themselves; the wildcards are `>` and `*`", pattern
+            "pattern %r: `#` and `+` match only themselves; the wildcards are `>` and `*`, and "
+            "tokens are separated by dots",
+            pattern,
         )
 
 
