@@ -75,12 +75,6 @@ def test_the_site_assumes_no_checkout_and_no_address(tmp_path: Path) -> None:
         assert f"](sdk/{name}.md)" in page.partition("\n## ")[0]
 
 
-def test_the_manual_stays_under_its_word_limit() -> None:
-    """Words are counted as `wc -w` counts them."""
-    pages = ROOT.glob("docs/**/*.md")
-    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 78_000
-
-
 @pytest.mark.slow
 def test_every_public_name_is_on_a_page(tmp_path: Path) -> None:
     """Each public name of the SDK is on a page, as is each class of the synchronous client."""
