@@ -19,6 +19,10 @@ from typing import Any
 
 from tests.bench.measure import disk_sync, machine_facts
 from tests.drill.alone import alone
+from tests.drill.availability.firewall import FirewalledLoop
+from tests.drill.availability.page import write_page
+from tests.drill.availability.results import FAULTS, SYSTEMS
+from tests.drill.availability.scenario import availability
 from tests.drill.catchup import catchup
 from tests.drill.consumers import consumers
 from tests.drill.dashboard import dashboard
@@ -42,6 +46,7 @@ RESULTS = Path(__file__).resolve().parents[2] / "drill-results"
 
 DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "alone": alone,
+    "availability": availability,
     "catchup": catchup,
     "consumers": consumers,
     "dashboard": dashboard,
@@ -76,28 +81,42 @@ def main(argv: list[str]) -> int:
     flag: dict[str, Any] = {"action": "store_true", "default": None}
     of_fleet.add_argument("--light", **flag, help="use 10,000 clients without streams")
     of_fleet.add_argument("--baseline", **flag, help="compare the idle CPU use with 0.6.0")
+    of_availability = parser.add_argument_group("availability")
+    of_availability.add_argument("--round-trips", nargs="+", type=int, help="in milliseconds")
+    of_availability.add_argument("--faults", nargs="+", choices=FAULTS, help="run only these")
+    of_availability.add_argument("--systems", nargs="+", choices=SYSTEMS, help="run only these")
+    of_availability.add_argument("--page", **flag, help="write the table in docs/availability.md")
     arguments = parser.parse_args(argv)
     drill = DRILLS[arguments.name]
     chosen = {key: value for key, value in vars(arguments).items() if key not in ("name", "check")}
     options = {name: value for name, value in chosen.items() if value is not None}
+    loop_factory = None
+    if drill is availability:
+        loop_factory = FirewalledLoop
+        options.pop("page", None)
     if unknown := options.keys() - inspect.signature(drill).parameters.keys():
         parser.error(f"{arguments.name} takes no --{min(unknown)}")
     RESULTS.mkdir(exist_ok=True)
     began = time.time()
-    with tempfile.TemporaryDirectory(dir=RESULTS, prefix="run-") as scratch:
+    with (
+        tempfile.TemporaryDirectory(dir=RESULTS, prefix="run-") as scratch,
+        asyncio.Runner(loop_factory=loop_factory) as runner,
+    ):
         directory = Path(scratch)
         report = {
             "drill": arguments.name,
             "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
             "machine": machine_facts(directory),
             "disk": disk_sync(directory),
-            **asyncio.run(drill(directory, **options)),
+            **runner.run(drill(directory, **options)),
             "seconds": round(time.time() - began, 1),
         }
     path = RESULTS / f"{arguments.name}{'-light' if arguments.light else ''}.json"
     path.write_text(json.dumps(report, indent=2) + "\n")
     print(json.dumps(report, indent=2))
     print(f"written to {path}")
+    if arguments.page:
+        write_page(report)
     return 1 if arguments.check and not report["passed"] else 0
 
 

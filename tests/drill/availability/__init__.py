@@ -1,0 +1,1 @@
+"""Long faults of one member at several distances, for Coordinator and for etcd."""

@@ -1,0 +1,46 @@
+"""A lock holder that uses the Python SDK with default settings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from coordinator_sdk import TLS, Client, CoordinatorError
+from tests.drill.availability.cluster import url_of
+from tests.support.production import certificate
+
+
+class SdkHolder:
+    """The `Holder` for Coordinator."""
+
+    errors: tuple[type[Exception], ...] = (CoordinatorError,)
+
+    def __init__(self, name: str, ports: Sequence[int]) -> None:
+        self._name = name
+        self._urls = [url_of(port) for port in ports]
+        self._client = Client(*self._urls, tls=TLS(ca=certificate("ca")))
+
+    async def connect(self) -> None:
+        await self._client.connect()
+
+    async def member(self) -> object:
+        return (await self._client.cluster.status()).member
+
+    async def acquire(self) -> None:
+        self._lock = await self._client.locks.lock(self._name).acquire()
+
+    async def write(self) -> None:
+        await self._client.kv.put(self._name, "value")
+        if self._client.connected:
+            assert self._client.endpoint in self._urls, "the client has bypassed HAProxy"
+
+    async def read(self) -> None:
+        await self._client.kv.get(self._name)
+
+    async def holds_lock(self) -> bool:
+        if not self._lock.held:
+            return False
+        await self._client.kv.put(self._name, "value", guard=self._lock)
+        return True
+
+    async def close(self) -> None:
+        await self._client.close()
