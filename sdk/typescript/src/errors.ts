@@ -83,6 +83,12 @@ export function hasCode<C extends ErrorCode>(error: unknown, ...codes: C[]): err
   return error instanceof CoordinatorError && codes.includes(error.code as C);
 }
 
+/** Whether a release, cancellation or deregistration that failed with `error` must be repeated. */
+export function isTemporary(error: unknown): boolean {
+  if (error instanceof CoordinatorError && error.retryable) return true;
+  return hasCode(error, "outcome_unknown", "exhausted", "no_space", "unauthenticated");
+}
+
 /** Build the error for an argument that breaks a rule. */
 export function invalid(field: string, rule: string): CoordinatorError {
   return new CoordinatorError("invalid_request", `${field}: ${rule}`, { field });

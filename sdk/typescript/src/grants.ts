@@ -3,7 +3,7 @@
 import type { CallOptions, StreamHandle, StreamHandlers } from "./connection/connection.ts";
 import type { Params } from "./connection/messages.ts";
 import type { Context } from "./context.ts";
-import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
 import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
 import { randomId } from "./platform.ts";
@@ -326,7 +326,7 @@ export class Ticket {
         if (failures && error.code === "not_held") return; // An earlier attempt was applied.
         // Only the end of its session can free the ticket now, and a shared one would be renewed for ever.
         if (error.code === "permission_denied") this.#pool.retire(this.#session);
-        if (!error.retryable && !hasCode(error, "outcome_unknown", "exhausted", "unauthenticated")) throw error;
+        if (!isTemporary(error)) throw error;
       }
       await sleep(backoff(failures + 1), this.#session.signal);
       if (!this.#session.alive) return;

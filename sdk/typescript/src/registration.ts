@@ -1,7 +1,7 @@
 /** The registration of an instance, which comes back after a lost session. */
 
 import type { Context } from "./context.ts";
-import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
 import type { Instance } from "./generated/protocol.ts";
 import { randomId } from "./platform.ts";
 import { LEAVE_MS, type RenewedSession, type SessionPool } from "./sessions.ts";
@@ -255,7 +255,9 @@ export class KeptRegistration implements Registration {
         return;
       } catch (error) {
         if (hasCode(error, "not_found", "session_not_found", "not_held", "client_closed", "cluster_mismatch")) return;
-        if (!hasCode(error, "outcome_unknown", "exhausted")) throw error;
+        if (!isTemporary(error)) throw error;
+        // The instance expires with its session, and repeating a wrong password for ever would lock the user out.
+        if (hasCode(error, "unauthenticated") && !this.#pool.renews(session)) throw error;
         await sleep(backoff(failures), closing);
       }
     }

@@ -6,10 +6,10 @@
  */
 
 import type { Connection } from "./connection/connection.ts";
-import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
 import { refreshingController } from "./lifetime.ts";
 import { processFacts } from "./platform.ts";
-import { after, now, sleep, type Timer, within } from "./time.ts";
+import { after, backoff, now, sleep, type Timer, within } from "./time.ts";
 
 export const DEFAULT_TTL_MS = 10_000;
 /** How long a release waits for an unreachable cluster. */
@@ -149,9 +149,7 @@ export class RenewedSession implements Session {
   lose(reason: string): void {
     if (this.#loss) return;
     // Closing it before its instances have moved would make them disappear for a moment.
-    Promise.allSettled(this.#end(`the session was lost: ${reason}`))
-      .then(() => this.connection.call("sessions.close", { session: this.id }))
-      .catch(ignore);
+    void Promise.allSettled(this.#end(`the session was lost: ${reason}`)).then(() => this.#sendClose());
   }
 
   /** Stop the tickets, and accept no more. If callbacks are running, return a bounded wait for them. */
@@ -170,11 +168,31 @@ export class RenewedSession implements Session {
     if (stopped) await stopped;
     if (this.#loss) return;
     this.#end(closed.message);
-    await within(LEAVE_MS, this.connection.call("sessions.close", { session: this.id }).catch(ignore));
+    await within(LEAVE_MS, this.#sendClose());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Close the session in the cluster. Temporary refusals are retried until it would have expired anyway. */
+  async #sendClose(): Promise<void> {
+    const { connection } = this;
+    const expiresAt = now() + this.ttlMs;
+    for (let failures = 1; now() < expiresAt; failures++) {
+      try {
+        await connection.call("sessions.close", { session: this.id });
+        return;
+      } catch (error) {
+        if (!isTemporary(error) || connection.state === "closed") return;
+        if (hasCode(error, "unauthenticated")) return; // Repeating a wrong password would lock the user out.
+      }
+      // The pause must not keep Node running after the client has closed.
+      const closed = new AbortController();
+      const unsubscribe = connection.subscribe(() => connection.state === "closed" && closed.abort());
+      await sleep(backoff(failures), closed.signal);
+      unsubscribe();
+    }
   }
 
   #end(message: string): Promise<unknown>[] {
@@ -216,7 +234,8 @@ export class RenewedSession implements Session {
       if (hasCode(error, "permission_denied", "unauthenticated")) {
         this.#refusal = `its renewal was rejected: ${error.message}`; // No other member would help.
       } else if (hello === this.connection.hello) {
-        this.connection.failOver();
+        // A sole endpoint may be a single overloaded member, so a refusal is no reason for another handshake.
+        if (hasCode(error, "connection_lost") || this.connection.endpoints.length > 1) this.connection.failOver();
       }
     }
   }
@@ -292,6 +311,11 @@ export class SessionPool {
     const session = await opening;
     this.#shared.set(ttlMs, session);
     return session;
+  }
+
+  /** Whether the client still renews a session. */
+  renews(id: string): boolean {
+    return [...this.#live].some((session) => session.id === id);
   }
 
   /** Stop sharing a session, and end it once no ticket uses it. A caller's own session is left alone. */

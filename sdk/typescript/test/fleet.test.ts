@@ -7,10 +7,11 @@ import { Connection, type ConnectionOptions, NO_ID } from "../src/connection.ts"
 import { BALANCER_ATTEMPTS_MAX, REPLACED_MS } from "../src/connection/connector.ts";
 import { GREETING_MS } from "../src/connection/line.ts";
 import { FIRST_MS } from "../src/connection/standby.ts";
-import { connect } from "../src/index.ts";
+import { type Client, connect } from "../src/index.ts";
 
 const STEP_MS = 50;
 const SETTLED_MS = FIRST_MS[1] + 15_000;
+const BALANCERS = ["http://balancer-1.invalid", "http://balancer-2.invalid"];
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 /** Does every handshake that it is sent, one after the other, even for a client that has left. */
@@ -21,6 +22,11 @@ class Member {
   cluster = "old";
   state: "up" | "frozen" | "down" = "up";
   leaderlessSince = 0;
+  /** The error code with which it refuses each operation; with an empty one, it does not answer. */
+  refusals: Record<string, string> = {};
+  readonly served: string[] = [];
+  /** How long it takes to get an answer from the leader. */
+  leaderMs = 0;
   hasStandbys = true;
   handshakeMs = 1;
   handshakes = 0;
@@ -50,6 +56,13 @@ class Member {
 function simulate(t: TestContext) {
   const members = ["a", "b", "c"].map((name) => new Member(name)) as [Member, Member, Member];
   const urls = members.map(({ url }) => url);
+  /** The balancers choose the members in `next`, and then the last one. A firewall may block the members' own URLs. */
+  const network = { next: [] as Member[], isFirewalled: false };
+  const firewall = Object.assign(new Member("firewall"), { state: "frozen" });
+  const route = (url: string) => {
+    if (BALANCERS.includes(url)) return network.next.shift() ?? members[2];
+    return network.isFirewalled ? firewall : members.find((one) => one.url === url)!;
+  };
   let [time, seed] = [performance.now(), 1];
   const epoch = Date.now() - time;
   const originals = [performance.now, Date.now, Math.random, globalThis.WebSocket] as const;
@@ -71,7 +84,7 @@ function simulate(t: TestContext) {
     onmessage?: (event: object) => void;
 
     constructor(url: string) {
-      const member = (this.member = members.find((one) => one.url === `http://${new URL(url).host}`)!);
+      const member = (this.member = route(`http://${new URL(url).host}`));
       if (member.state === "down") {
         queueMicrotask(() => this.close());
         return;
@@ -92,6 +105,7 @@ function simulate(t: TestContext) {
         const answer = typeof result === "string" ? { type: "error", error: { code: result } } : { type: "result", result };
         const deliver = () => this.onmessage?.({ data: JSON.stringify({ id, header, ...answer }) });
         if (op === "kv.put") setTimeout(deliver, 2 * STEP_MS);
+        else if (result && member.leaderMs) setTimeout(deliver, member.leaderMs);
         else if (result) queueMicrotask(deliver);
       }
     }
@@ -99,6 +113,10 @@ function simulate(t: TestContext) {
     /** Return a result, the code of an error, or nothing for a request that stays unanswered. */
     serve(op: string, params: any, leaderless_ms: number): object | string | undefined {
       const { member } = this;
+      if (op in member.refusals) return member.refusals[op];
+      if (op === "leases.keepalive" && leaderless_ms) return "no_leader";
+      member.served.push(op);
+      if (op === "locks.acquire") return { state: params.name === "taken" ? "queued" : "granted", token: 1 };
       if (op === "services.register") member.registered.push(params.instance);
       if (op === "kv.put") member.puts++;
       if (op === "kv.range") return undefined;
@@ -153,7 +171,16 @@ function simulate(t: TestContext) {
       for (const socket of member.sockets) socket.send('{"id":0,"op":"ping"}');
     }
   };
-  return { members, urls, pass, open, fleet, register, count, setLeaderless };
+  /** Return a client with a session, which balancers have passed to the first member. The members are far apart. */
+  const behindBalancers = async (options: ConnectionOptions) => {
+    Object.assign(network, { next: [members[0]], isFirewalled: true });
+    for (const member of members) member.leaderMs = 600;
+    const client = await connect({ ...options, connectTimeoutMs: 0 });
+    opened.push(client);
+    const [session] = await Promise.all([client.sessions.open(), pass(3500)]);
+    return { connection: client.connection, session };
+  };
+  return { members, urls, network, behindBalancers, pass, open, fleet, register, count, setLeaderless };
 }
 
 test("a fleet recovers although handshakes queue up, with one handshake for each client and survivor", async (t) => {
@@ -191,7 +218,7 @@ test("an attempt that never ends is replaced", async (t) => {
   member.state = "frozen";
   const client = open({ endpoints: member.url });
   await pass(GREETING_MS - 1000);
-  assert.equal(member.handshakes, 1);
+  assert.equal(member.handshakes, BALANCER_ATTEMPTS_MAX);
   member.state = "up";
   await pass(7000);
   assert.equal(client.state, "connected");
@@ -210,6 +237,104 @@ test("while a session is at stake, a sole endpoint gets a few attempts, as it ma
   assert.equal(members[1].handshakes, BALANCER_ATTEMPTS_MAX);
   await pass(6500);
   assert.equal(members[1].handshakes, BALANCER_ATTEMPTS_MAX);
+});
+
+for (const endpoints of [BALANCERS.slice(0, 1), BALANCERS]) {
+  const where = `behind ${endpoints.length} of the balancers`;
+
+  test(`${where}, the first connection gets past a frozen member`, async (t) => {
+    const { members: [frozen], network, pass, open } = simulate(t);
+    frozen.state = "frozen";
+    network.next = [frozen, frozen, frozen];
+    const client = open({ endpoints });
+    await pass(5000);
+    assert.deepEqual([client.state, frozen.sockets.size], ["connected", 0]);
+  });
+
+  test(`${where}, blocked learned endpoints neither delay a reconnection nor repeat its handshake`, async (t) => {
+    const { members, behindBalancers, pass } = simulate(t);
+    const { connection } = await behindBalancers({ endpoints });
+    for (let reloads = 1; reloads <= 3; reloads++) {
+      for (const member of members) for (const socket of member.sockets) socket.close();
+      await pass(members[2].leaderMs + 3 * STEP_MS);
+      assert.deepEqual([connection.state, members[2].handshakes], ["connected", reloads]);
+    }
+  });
+
+  for (const fault of ["has no leader", "is frozen", "leaves renewals unanswered"]) {
+    for (const discoverMembers of [true, false]) {
+      test(`${where}, a session survives a member that ${fault}; discoverMembers: ${discoverMembers}`, async (t) => {
+        const { members: [faulty], network, behindBalancers, pass, count, setLeaderless } = simulate(t);
+        const { session } = await behindBalancers({ endpoints, discoverMembers });
+        faulty.leaderMs = 0;
+        if (fault === "has no leader") setLeaderless([faulty], true);
+        else if (fault === "is frozen") faulty.state = "frozen";
+        else faulty.refusals = { "leases.keepalive": "" };
+        if (fault !== "leaves renewals unanswered") network.next = [faulty, faulty];
+        await pass(15_000);
+        assert.deepEqual([session.alive, count("clients")], [true, [0, 0, 1]]);
+      });
+    }
+  }
+}
+
+test("a frozen given endpoint does not delay the learned ones", async (t) => {
+  const { members, pass, open } = simulate(t);
+  const client = open({ endpoints: members[0].url });
+  await pass(500);
+  members[0].state = "frozen";
+  client.failOver();
+  await pass(3 * STEP_MS);
+  assert.deepEqual([client.state, client.endpoint], ["connected", members[1].url]);
+});
+
+test("while no member has a leader, a client keeps its connection and asks its balancer ever less often", async (t) => {
+  const { members, pass, open, setLeaderless } = simulate(t);
+  const client = open({ endpoints: BALANCERS.slice(0, 1), discoverMembers: false });
+  await pass(500);
+  const { hello } = client;
+  setLeaderless(members, true);
+  await pass(60_000);
+  assert.ok(members[2].handshakes < 30, String(members[2].handshakes));
+  setLeaderless(members, false);
+  await pass(500);
+  assert.equal(client.hello, hello);
+  assert.equal(members[2].sockets.size, 1);
+});
+
+const ENDINGS: Record<string, (client: Client) => Promise<unknown>> = {
+  "locks.release": ({ locks }) => locks.request("free", () => {}),
+  "locks.cancel": ({ locks }) => assert.rejects(locks.request("taken", { timeoutMs: 100 }, () => {})),
+  "services.deregister": async ({ services }) => (await services.register("api")).deregister(),
+  "sessions.close": async ({ sessions }) => (await sessions.open()).close(),
+};
+for (const [op, end] of Object.entries(ENDINGS)) {
+  for (const code of ["no_space", "exhausted", "unauthenticated", "unavailable"]) {
+    if (op === "sessions.close" && code === "unauthenticated") continue;
+    test(`${op} is repeated after ${code}`, async (t) => {
+      const { members: [member], pass, register } = simulate(t);
+      const client = await register([member.url]);
+      member.refusals = { [op]: code };
+      const recover = async () => {
+        await pass(2000);
+        member.refusals = {};
+        await pass(6000);
+      };
+      await Promise.all([end(client), recover()]);
+      assert.deepEqual(member.served.filter((served) => served === op), [op]);
+    });
+  }
+}
+
+test("with a revoked credential, a deregistration is not repeated after its session has ended", async (t) => {
+  const { members: [member], pass, register } = simulate(t);
+  const client = await register([member.url]);
+  const registration = await client.services.register("api");
+  for (const op of ["sessions.open", "leases.keepalive", "services.deregister"]) member.refusals[op] = "unauthenticated";
+  await Promise.all([registration.deregister(), pass(20_000)]);
+  member.refusals = {};
+  await pass(6000);
+  assert.ok(!member.served.includes("services.deregister"));
 });
 
 test("only a long-running client has a standby, fails over without a handshake, and closes it", async (t) => {

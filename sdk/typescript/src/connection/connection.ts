@@ -231,9 +231,9 @@ export class Connection {
     this.#moveTo(this.endpoint);
   }
 
-  /** Move to another member, if there is one, because this one does not get answers from the cluster. */
+  /** Leave a member that does not get answers from the cluster. Even a sole endpoint may lead to another. */
   failOver(): void {
-    if (this.#hello && !this.#header?.leaderless_ms && this.endpoints.length > 1) {
+    if (this.#hello && !this.#header?.leaderless_ms) {
       this.#onLost(lost(`${this.endpoint} is not receiving responses from the cluster`));
     }
   }
@@ -454,7 +454,7 @@ export class Connection {
     if (now() >= this.#authentication.renewAt) void this.#renewToken();
     const leaderlessMs = this.#header?.leaderless_ms;
     if (leaderlessMs) this.#standby.search(leaderlessMs + performance.now() - this.#heardAt);
-    else if (this.#conversation.checkStuck()) this.failOver();
+    else if (this.#conversation.checkStuck() && this.endpoints.length > 1) this.failOver();
     else this.#standby.tick();
     this.#checkSilence();
     this.#flushSoon();
@@ -497,9 +497,9 @@ export class Connection {
     return { client: this.#client, cluster: this.#cluster, agent, features: ["alone", "grants"] };
   }
 
-  #connectAfter(pauseMs?: number): void {
+  #connectAfter(pauseMs?: number, isReachable?: boolean): void {
     if (this.#state === "closed") return;
-    this.#connector.start(pauseMs);
+    this.#connector.start(pauseMs, isReachable);
     this.#setState("connecting", this.#error);
   }
 
@@ -550,7 +550,7 @@ export class Connection {
     if (this.#standby.endpoint) this.#endpoints.current = this.#standby.endpoint;
     else this.#endpoints.advance();
     // The short random pause spreads the clients that have lost the same member.
-    this.#connectAfter(backoff(1));
+    this.#connectAfter(backoff(1), this.#standby.endpoint !== undefined);
   }
 
   #onRefused(error: CoordinatorError): void {
@@ -564,7 +564,7 @@ export class Connection {
     this.#connector.reset();
     this.#disconnect(lost(`the client is reconnecting to ${endpoint}`));
     this.#endpoints.current = endpoint;
-    this.#connectAfter(0);
+    this.#connectAfter(0, true);
   }
 
   #disconnect(error: CoordinatorError): void {

@@ -3,6 +3,8 @@
  *
  * A slow attempt may still succeed, and the member may already have paid for its handshake. So it stays open, and
  * the next endpoint is tried beside it. The open attempts are limited, so slow members get no more load.
+ *
+ * A firewall may drop the packets to learned endpoints, so a given endpoint is tried beside each of them.
  */
 
 import { CoordinatorError, hasCode } from "../errors.ts";
@@ -16,7 +18,7 @@ const PATIENCE_MS = 2000;
 const PATIENCE_MIN_MS = 500;
 /** The same for a login, as verifying a password is slow on purpose. */
 export const LOGIN_MS = 10_000;
-/** The open attempts at an endpoint that may lead to several members; any other gets one. */
+/** The open attempts at all endpoints that may be load balancers; any other endpoint gets one. */
 export const BALANCER_ATTEMPTS_MAX = 4;
 /** How long a cluster must be unreachable before another one at a given endpoint replaces it. */
 export const REPLACED_MS = 30_000;
@@ -61,17 +63,25 @@ export class Connector {
     return [...this.#refusals.values()][0];
   }
 
-  /** Try the current endpoint after a pause; by default, after that between two rounds. */
-  start(pauseMs = backoff(this.#turns / this.#endpoints.all.length, this.#host.shortestTtlMs() / 16)): void {
+  /**
+   * Try the current endpoint after a pause; by default, after that between two rounds.
+   * With `isReachable`, it has answered recently, so it is tried alone.
+   */
+  start(
+    pauseMs = backoff(this.#turns / this.#endpoints.all.length, this.#host.shortestTtlMs() / 16),
+    isReachable = false,
+  ): void {
     clearTimeout(this.#timer);
     this.#awaited = undefined;
     this.#timer = after(pauseMs, () => {
-      const { current } = this.#endpoints;
-      const open = [...this.#attempts].filter((line) => line.endpoint === current);
-      const attemptsMax = this.#attemptsMax(current);
-      this.#awaited = open[attemptsMax - 1] ?? this.#begin(current);
-      // All attempts at a load balancer must fit into the rest of the session's TTL.
-      this.#extend(this.#awaited, attemptsMax > 1 ? PATIENCE_MIN_MS : undefined);
+      const { current, given } = this.#endpoints;
+      const mayBeBlocked = !isReachable && !given.includes(current);
+      const fallback = given[this.#turns % given.length];
+      if (mayBeBlocked && fallback && !this.#refusals.has(fallback)) this.#attempt(fallback);
+      this.#awaited = this.#attempt(current);
+      // All attempts at a load balancer must fit into the rest of a session's TTL, or into the timeout of `connect`.
+      const shortMs = this.#host.shortestTtlMs() < Infinity ? PATIENCE_MIN_MS : PATIENCE_MS / 2;
+      this.#extend(this.#awaited, mayBeBlocked || this.#endpoints.mayBalance(current) ? shortMs : undefined);
     });
   }
 
@@ -81,11 +91,13 @@ export class Connector {
     this.#turns = 0;
   }
 
-  #attemptsMax(endpoint: string): number {
-    // A sole endpoint may be a load balancer that has passed the attempt to a frozen member. A session would expire
-    // before that attempt times out.
-    const mayBalance = this.#endpoints.given.every((given) => given === endpoint);
-    return mayBalance && this.#host.shortestTtlMs() < Infinity ? BALANCER_ATTEMPTS_MAX : 1;
+  /** Begin an attempt at an endpoint; if it has enough open ones, return the last of those. */
+  #attempt(endpoint: string): Line {
+    const open = [...this.#attempts].filter((line) => line.endpoint === endpoint);
+    // A load balancer may have passed the earlier attempts to a frozen member.
+    const share = BALANCER_ATTEMPTS_MAX / this.#endpoints.given.length;
+    const attemptsMax = this.#endpoints.mayBalance(endpoint) ? share : 1;
+    return open[attemptsMax - 1] ?? this.#begin(endpoint);
   }
 
   #stop(): void {
@@ -121,9 +133,10 @@ export class Connector {
     return line;
   }
 
-  /** Give an attempt time for its next step, if it is its turn. */
+  /** Give the turn to an attempt for its next step, so that no other begins while one makes progress. */
   #extend(line: Line, ms = Math.max(PATIENCE_MIN_MS, Math.min(PATIENCE_MS, this.#host.shortestTtlMs() / 8))): void {
-    if (line !== this.#awaited) return;
+    if (!this.#awaited || line.error) return;
+    this.#awaited = line;
     clearTimeout(this.#timer);
     this.#timer = after(ms, () => this.#endTurn(silence(line.endpoint, ms)));
   }

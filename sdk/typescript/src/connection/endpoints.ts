@@ -36,6 +36,11 @@ export class Endpoints {
     if (allowed.length) this.all = [...new Set([...this.given, ...allowed])];
   }
 
+  /** Whether an endpoint may be a load balancer: it was given alone or in a pair, so not as a list of members. */
+  mayBalance(endpoint: string): boolean {
+    return this.given.length <= 2 && this.given.includes(endpoint);
+  }
+
   advance(): void {
     this.current = this.all[(this.all.indexOf(this.current) + 1) % this.all.length] ?? this.current;
   }

@@ -32,6 +32,8 @@ const QUIET_MS = 200;
 const ELECTION_MS = 500;
 /** How long a client with a standby asks only that, so that an ordinary election causes no handshakes. */
 const LONG_ELECTION_MS = 5000;
+/** The backoff at a load balancer skips its shortest pauses, because each question there costs a handshake. */
+const BALANCER_BACKOFF_STEPS = 3;
 
 /** What `Standby` needs of the connection that it works for. */
 interface Host {
@@ -123,12 +125,17 @@ export class Standby {
     const isEarly = this.#line && leaderlessMs < Math.min(LONG_ELECTION_MS, ttlMs / 4);
     for (const endpoint of all) {
       const turn = this.#search.get(endpoint) ?? { at: 0, failures: 0 };
-      if (endpoint === current || (isEarly && endpoint !== this.endpoint) || now() < turn.at) continue;
+      const mayBalance = this.#endpoints.mayBalance(endpoint);
+      if (endpoint === current && !mayBalance) continue;
+      if ((isEarly && endpoint !== this.endpoint) || now() < turn.at) continue;
       this.#search.set(endpoint, turn);
       turn.at = Infinity;
       void this.#ask(endpoint).then((hasLeader) => {
-        turn.at = now() + backoff(++turn.failures, ttlMs / 16);
-        if (hasLeader && turn === this.#search.get(endpoint)) this.#host.moveTo(endpoint);
+        if (turn !== this.#search.get(endpoint)) return;
+        if (hasLeader) return this.#host.moveTo(endpoint);
+        if (mayBalance) this.#probes.get(endpoint)?.close(); // Only a new line can reach another member.
+        turn.failures++;
+        turn.at = now() + backoff(turn.failures + (mayBalance ? BALANCER_BACKOFF_STEPS : 0), ttlMs / 16);
       });
     }
   }
