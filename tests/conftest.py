@@ -45,8 +45,9 @@ NIGHTLY_VARIANTS = re.compile(
     r"|test_the_client_alone_is_small\[git\]"
     r"|test_the_release_runs_on_every_supported_python\[3\.1[123]\]"
     r"|test_install_from_a_source_archive|test_a_watch_sees_its_history_once_and_in_order\[250\]"
-    r"|test_a_later_command_waits_for_the_last_upgrade\[format[234]\]"
-    r"|(releases/test_programs\.py::\w+|test_a_rolling_upgrade_loses_nothing)\[format[234]\]"
+    r"|test_replicas_of_two_releases_share_a_log\[\w+-5\]"
+    r"|test_a_later_command_waits_for_the_last_upgrade\[format[2345]\]"
+    r"|(releases/test_programs\.py::\w+|test_a_rolling_upgrade_loses_nothing)\[format[2345]\]"
 )
 """Expensive repetitions of tests that CI runs with another installer, Python, release or size."""
 

@@ -1,5 +1,6 @@
 """An agent in a process of its own, and an HTTP client for it."""
 
+import os
 import signal
 import socket
 import subprocess
@@ -22,6 +23,7 @@ class AgentProcess:
         self.command += ["--data-dir", str(directory / "data"), "--node", node]
         self.command += ["--listen", f"127.0.0.1:{self.port}", *flags]
         self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_SECONDS, trust_env=False)
+        self.environment: dict[str, str] = {}
         self._process: subprocess.Popen | None = None
 
     def __enter__(self) -> "AgentProcess":
@@ -37,7 +39,8 @@ class AgentProcess:
     def start(self) -> None:
         self.directory.mkdir(exist_ok=True)
         with (self.directory / "log").open("ab") as log:
-            self._process = subprocess.Popen(self.command, stdout=log, stderr=log)
+            environment = os.environ | self.environment
+            self._process = subprocess.Popen(self.command, env=environment, stdout=log, stderr=log)
         block_until("the agent's first answer", self._answers)
 
     def _answers(self) -> bool:

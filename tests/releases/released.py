@@ -22,6 +22,7 @@ FORMATS = {
     4: "3cdea4b1b7dbd81af42e397dd1fdbda756faa00e",
     5: "e5f7af20660a1c90876314520ab4d3d9532e0e44",
     6: "8e6d961987b869c39fda98b3a704c8d6a5135d73",
+    7: "21c8e05c5ea37729579cce2d565013d9aab515be",
 }
 """For each cluster format, a commit that supports no later format."""
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from coordinator_sdk.protocol.cluster import JOINT_PROGRESS
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.releases.answers import ask, commands, missing, parsed, steps
 from tests.releases.described import demands, metrics, routes
@@ -98,8 +97,6 @@ def test_a_websocket_answers_as_before(
     before, after = (converse(server.url, release.format) for server in (then, now))
     if not release.can_return:
         after = known_part(before, after)
-    else:  # The greeting announces one new feature, which needs no new format.
-        assert after[0][1][3][7].pop(JOINT_PROGRESS)
     assert missing(before, after, exact=release.can_return) == []
 
 

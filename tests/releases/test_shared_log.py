@@ -16,10 +16,8 @@ from tests.releases.stored import check, contents, fill
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
 
-@pytest.mark.parametrize(
-    ("engine", "format"),
-    [(postgres, max(FORMATS)), (etcd, max(FORMATS)), (postgres, 5), (etcd, 5)],
-)
+@pytest.mark.parametrize("format", [format for format in FORMATS if format >= 5])
+@pytest.mark.parametrize("engine", [postgres, etcd])
 async def test_replicas_of_two_releases_share_a_log(
     engine: Engine, format: int, repository: Path, tmp_path: Path
 ) -> None:

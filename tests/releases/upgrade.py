@@ -13,7 +13,7 @@ from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.chaos.load import Load
 from tests.releases.answers import ask
-from tests.releases.released import FORMATS, Release, today
+from tests.releases.released import Release, today
 from tests.support.processes import START_SECONDS, leader_of
 from tests.support.waiting import block_until
 
@@ -77,7 +77,7 @@ async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
         await asyncio.to_thread(cluster.start, 60)
         async with Load(cluster.url) as load:
             await load.until_acknowledged(100)
-            await replace(cluster, load, today, compares=release.format == max(FORMATS))
+            await replace(cluster, load, today, compares=release.format >= 6)
             if release.can_return:
                 await replace(cluster, load, release.take, all_lead=False)
             assert await load.finish() == []

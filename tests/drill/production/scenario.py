@@ -19,6 +19,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from coordinator import __version__
 from coordinator.wire.command import FORMAT
 from coordinator_sdk import Password
 from examples.order_system import common
@@ -36,7 +37,7 @@ from tests.releases.released import FORMATS
 from tests.shape.source import ROOT
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
-OLD_FORMAT = 6
+OLD_FORMAT = max(FORMATS)
 FULL_SECONDS_MIN = 600
 SHORT_RETENTION = {
     "auto-compaction-retention": "30s",
@@ -128,6 +129,7 @@ class Rehearsal:
         with self.outage(*self.site.hosts):
             self.site.recipe("upgrade", "upgrade")
         block_until("the new format", lambda: self.root.cluster.status().format == FORMAT)
+        assert self.root.cluster.status().version == __version__
 
     def renew(self) -> None:
         """Install certificates that expire soon, and answer the alert by renewing them."""
