@@ -9,6 +9,7 @@ from bisect import bisect_right
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
+from coordinator.state.permissions.patterns import PatternIndex
 from coordinator.state.permissions.records import KEY_SCOPE, ROLE_SCOPE, TOKEN_SCOPE
 from coordinator.state.permissions.role_rules import (
     is_taken,
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from coordinator.state.permissions.store import AuthStore
 
 RIGHTS_MAX: Final = 4096
-"""Limit on the callers whose rights are cached."""
+"""Limit on the callers, and on the sets of roles, whose rights are cached."""
 
 Interval = tuple[bytes, bytes | None]
 """From the first key up to but not including the second; None for every key from there on."""
@@ -136,9 +137,16 @@ class Rights:
         self.writable = KeyIntervals(
             span for access, span in spans if span and access != Access.READ
         )
-        self._domains: dict[str, list[DomainPermission]] = {}
-        for permission in domains:
-            self._domains.setdefault(permission.action, []).append(permission)
+        self._domains: dict[str, PatternIndex[PatternIndex[None]]] = {}
+        """The allowed names, by action and namespace."""
+        patterns: dict[tuple[str, str], list[str]] = {}
+        for each in domains:
+            patterns.setdefault((each.action, each.namespace), []).append(each.name)
+        for (action, namespace), names in patterns.items():
+            namespaces = self._domains.setdefault(action, PatternIndex())
+            allowed = namespaces.setdefault(namespace, PatternIndex())
+            for name in names:
+                allowed.setdefault(name, None)
 
     def __bool__(self) -> bool:
         """Return whether anything is allowed at all."""
@@ -157,40 +165,35 @@ class Rights:
         if self.is_root:
             return True
         # A loop is faster than `any`, and every member runs this for every command.
-        for permission in self._permissions_for(action):
-            if matches(permission.namespace, namespace) and matches(permission.name, name):
+        for names in self._names_for(action, namespace):
+            if names.matching(name):
                 return True
         return False
 
     def may_all(self, action: str, namespace: str, prefix: str) -> bool:
         """Return whether an action is allowed on all names with a prefix."""
         return self.is_root or any(
-            matches(permission.namespace, namespace)
-            and permission.name.endswith("*")
-            and prefix.startswith(permission.name[:-1])
-            for permission in self._permissions_for(action)
+            names.covering(prefix) for names in self._names_for(action, namespace)
         )
 
     def may_some(self, action: str, namespace: str = "") -> bool:
         """Return whether an action is allowed on at least some names in a namespace."""
-        return self.is_root or any(
-            matches(permission.namespace, namespace) for permission in self._permissions_for(action)
-        )
+        return self.is_root or bool(self._names_for(action, namespace))
 
     def may_anywhere(self, action: str) -> bool:
         """Return whether an action is allowed on at least some names in any namespace."""
-        return self.is_root or bool(self._permissions_for(action))
+        return self.is_root or action in self._domains or _wildcard_of(action) in self._domains
 
-    def _permissions_for(self, action: str) -> list[DomainPermission]:
-        wildcard = action.partition(":")[0] + ":*"
-        return self._domains.get(action, []) + self._domains.get(wildcard, [])
+    def _names_for(self, action: str, namespace: str) -> list[PatternIndex[None]]:
+        found: list[PatternIndex[None]] = []
+        for granted in (action, _wildcard_of(action)):
+            if granted in self._domains:
+                found += self._domains[granted].matching(namespace)
+        return found
 
 
-def matches(pattern: str, text: str) -> bool:
-    """Return whether a pattern matches a text; a trailing ``*`` matches any suffix."""
-    if pattern.endswith("*"):
-        return text.startswith(pattern[:-1])
-    return text == pattern
+def _wildcard_of(action: str) -> str:
+    return action.partition(":")[0] + ":*"
 
 
 def rights_of(
@@ -289,12 +292,23 @@ def _key_of(store: AuthStore, scope: str) -> ApiKeyRecord | None:
 
 
 def _compute_rights(store: AuthStore, actor: str, scope: str) -> Rights:
-    """Merge a caller's roles into its rights, and cache them."""
-    names = caller_roles(store, actor, scope)
-    roles = [store.roles[name] for name in names if name in store.roles]
+    """Find a caller's rights by its roles, and cache them."""
+    names = tuple(caller_roles(store, actor, scope))
+    rights = store.rights_by_roles.get(names)
+    if rights is None:
+        rights = _merge_roles(store, names)
     if len(store.rights) >= RIGHTS_MAX:
         store.rights.clear()
-    rights = store.rights[actor, scope] = Rights(
+    store.rights[actor, scope] = rights
+    return rights
+
+
+def _merge_roles(store: AuthStore, names: tuple[str, ...]) -> Rights:
+    """Merge roles into rights, and cache them for all callers with these roles."""
+    roles = [store.roles[name] for name in names if name in store.roles]
+    if len(store.rights_by_roles) >= RIGHTS_MAX:
+        store.rights_by_roles.clear()
+    rights = store.rights_by_roles[names] = Rights(
         [permission for role in roles for permission in role.keys],
         [permission for role in roles for permission in role.domains],
         is_root=ROOT in names,

@@ -9,7 +9,6 @@ callers, never to a password, an API key or a certificate that has the same name
 
 from __future__ import annotations
 
-from bisect import insort
 from typing import TYPE_CHECKING, Final
 
 from coordinator.state.permissions.records import TOKEN_SCOPE, IssuerLogout
@@ -52,17 +51,10 @@ def is_taken(store: AuthStore, issuer: str, user: str) -> bool:
 
 
 def mapped_roles(store: AuthStore, issuer: str, user: str) -> list[str]:
-    """Return the roles that rules give to a user of an issuer, in no particular order."""
+    """Return the roles that rules give to a user of an issuer, sorted."""
     name = user if issuer == DEFAULT_ISSUER else user.removeprefix(f"{issuer}:")
-    return [
-        role.role
-        for role in store.roles.values()
-        if role.rules and any(of == issuer and _matches(text, name) for of, text in role.rules)
-    ]
-
-
-def _matches(pattern: str, name: str) -> bool:
-    return name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern
+    matching = store.rule_index.matching(name)
+    return sorted({role for rules in matching for of, role in rules if of == issuer})
 
 
 def add_rule(store: AuthStore, command: RoleRuleAdd) -> None:
@@ -80,8 +72,7 @@ def add_rule(store: AuthStore, command: RoleRuleAdd) -> None:
         return
     if sum(len(each.rules) for each in store.roles.values()) >= RULES_MAX:
         raise Exhausted(f"at most {RULES_MAX} role rules", limit="role_rules")
-    insort(role.rules, rule)
-    store.commit_role(role.role)
+    store.role_add_rule(role.role, *rule)
 
 
 def delete_rule(store: AuthStore, command: RoleRuleDelete) -> None:
@@ -95,8 +86,7 @@ def delete_rule(store: AuthStore, command: RoleRuleDelete) -> None:
         raise NotFound(
             "no such role rule", role=role.role, issuer=command.issuer, pattern=command.pattern
         )
-    role.rules.remove(rule)
-    store.commit_role(role.role)
+    store.role_delete_rule(role.role, *rule)
 
 
 def revoke_token(store: AuthStore, command: TokenRevoke, clock_ms: int) -> None:

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from coordinator.state.permissions.api_key_limits import displaced_by, is_expired
 from coordinator.state.permissions.logouts import add_logout, drop_expired, summarize
+from coordinator.state.permissions.patterns import PatternIndex
 from coordinator.state.permissions.records import (
     API_KEYS_MAX,
     PERMISSIONS_MAX,
@@ -73,6 +74,9 @@ class AuthStore:
         logout_expiries: For each user with logouts, when the first of their tokens expires.
         changed: Per table of the state database, the records changed since the last `dump_changes`.
         rights: Cache of rights by user and scope; every change clears it.
+        rights_by_roles: Cache of rights by their roles; an entry lasts until one of them changes.
+        rule_index: The issuer and the role of each role rule, by its pattern.
+        certificate_users: The user that each certificate name identifies.
     """
 
     def __init__(self) -> None:
@@ -88,6 +92,9 @@ class AuthStore:
         self.changed: dict[str, dict[str | int, None]] = {"users": {}, "roles": {}, "api_keys": {}}
         self._effects: dict[tuple[str, str | int], None] = {}
         self.rights: dict[tuple[str, str], Rights] = {}
+        self.rights_by_roles: dict[tuple[str, ...], Rights] = {}
+        self.rule_index: PatternIndex[dict[tuple[str, str], None]] = PatternIndex()
+        self.certificate_users: dict[str, str] = {}
 
     # ------------------------------------------------------------ the state as a whole
 
@@ -114,8 +121,16 @@ class AuthStore:
         self.roles = {name: decode_role(data) for name, data in tables["roles"].items()}
         self.api_keys = {key: decode_key(data) for key, data in tables["api_keys"].items()}
         self.logout_expiries = {}
+        self.rights = {}
+        self.rights_by_roles = {}
+        self.rule_index = PatternIndex()
+        self.certificate_users = {}
         for user in self.users.values():
             self._track_logout_expiry(user)
+            self._index_certificates(user)
+        for role in self.roles.values():
+            for issuer, pattern in role.rules:
+                self._index_rule(role.role, issuer, pattern)
 
     def take_effects(self, *, is_sorted: bool = False) -> bytes:
         """Return the changes since the last call, encoded for the hash chain.
@@ -157,6 +172,9 @@ class AuthStore:
     def _touch(self, table: str, name: str | int) -> None:
         self.changed[table][name] = None
         self._effects[table, name] = None
+        if table == "roles":
+            for outdated in [roles for roles in self.rights_by_roles if name in roles]:
+                del self.rights_by_roles[outdated]
 
     # ------------------------------------------------------------ on and off
 
@@ -283,6 +301,7 @@ class AuthStore:
             logouts={},
             dropped_logouts=self.deleted_logouts,
         )
+        self._index_certificates(self.users[name])
 
     def user_delete(self, name: str) -> None:
         """Delete a user and its API keys.
@@ -299,6 +318,7 @@ class AuthStore:
             logout for logout in logouts if logout is not None and logout.is_external
         )
         del self.users[name]
+        self._unindex_certificates(user)
         self.logout_expiries.pop(name, None)
         self._touch("users", name)
         for key in [key for key, record in self.api_keys.items() if record.user == name]:
@@ -327,11 +347,24 @@ class AuthStore:
         """
         user = self.user(name)
         self._check_certificates(name, certificate_names)
+        self._unindex_certificates(user)
         user.certificate_names = sorted(certificate_names)
+        self._index_certificates(user)
         self._commit("users", name)
+
+    def _index_certificates(self, user: UserRecord) -> None:
+        for name in user.certificate_names:
+            self.certificate_users[name] = user.user
+
+    def _unindex_certificates(self, user: UserRecord) -> None:
+        for name in user.certificate_names:
+            self.certificate_users.pop(name, None)
 
     def _check_certificates(self, name: str, certificate_names: list[str]) -> None:
         """Raise `AlreadyExists` if a certificate name belongs to another user."""
+        if all(self.certificate_users.get(wanted, name) == name for wanted in certificate_names):
+            return
+        # Of several conflicts, the error must name the one that earlier releases name.
         for other in self.users.values():
             for wanted in certificate_names:
                 if other.user != name and wanted in other.certificate_names:
@@ -419,9 +452,25 @@ class AuthStore:
             raise NotFound(texts.ROLE_NOT_FOUND, role=name)
         return role
 
-    def commit_role(self, name: str) -> None:
-        """Record that a role was changed in place."""
+    def role_add_rule(self, name: str, issuer: str, pattern: str) -> None:
+        """Add a rule that a role does not have yet."""
+        insort(self.roles[name].rules, (issuer, pattern))
+        self._index_rule(name, issuer, pattern)
         self._commit("roles", name)
+
+    def role_delete_rule(self, name: str, issuer: str, pattern: str) -> None:
+        """Delete one of a role's rules."""
+        self.roles[name].rules.remove((issuer, pattern))
+        self._unindex_rule(name, issuer, pattern)
+        self._commit("roles", name)
+
+    def _index_rule(self, name: str, issuer: str, pattern: str) -> None:
+        self.rule_index.setdefault(pattern, {})[issuer, name] = None
+
+    def _unindex_rule(self, name: str, issuer: str, pattern: str) -> None:
+        del self.rule_index[pattern][issuer, name]
+        if not self.rule_index[pattern]:
+            del self.rule_index[pattern]
 
     def role_add(self, name: str) -> None:
         """Add a role.
@@ -449,7 +498,8 @@ class AuthStore:
         """
         if self.enabled and name == ROOT:
             raise InvalidRequest(texts.INVALID_MANAGEMENT, field="role")
-        self.role(name)
+        for issuer, pattern in self.role(name).rules:
+            self._unindex_rule(name, issuer, pattern)
         del self.roles[name]
         self._touch("roles", name)
         for user in self.users.values():

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.state.permissions.rights import KeyIntervals, Rights, interval_of, matches
+from coordinator.state.permissions.rights import KeyIntervals, Rights, interval_of
 from coordinator_sdk.protocol.auth import Access, DomainPermission, KeyPermission
 
 LETTERS = (b"\0", b"a", b"b", b"\xff")
@@ -93,7 +93,8 @@ def test_permissions_cover_a_range_together():
 )
 def test_a_star_matches_only_at_the_end_of_a_pattern(pattern: str, text: str, is_match: bool):
     """A star at the end matches any suffix; elsewhere it is not a wildcard."""
-    assert matches(pattern, text) == is_match
+    rights = Rights(domains=[DomainPermission("lock:read", pattern, pattern)])
+    assert rights.may("lock:read", text, text) == is_match
 
 
 def test_an_action_is_allowed_where_both_patterns_match():

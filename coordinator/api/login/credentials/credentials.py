@@ -83,7 +83,6 @@ class Credentials:
         self._ttl_ms = setting.ttl_ms
         self._proofs: dict[str, Proof] = {}
         self._revoked = RevokedTokens()
-        self._certificate_users: dict[str, str] = {}
         self._auth_revision = -1
         self._simple = SimpleTokens(lambda: auth().token_keys, setting.ttl_ms)
         self.issues_simple_tokens = setting.kind == SIMPLE
@@ -141,7 +140,9 @@ class Credentials:
     def _verify(self, credential: str) -> Proof:
         auth = self._auth()
         if auth.revision != self._auth_revision:
-            self._refresh_caches(auth)
+            self._auth_revision = auth.revision
+            if self.keys.has_new_secrets():
+                self._proofs.clear()
         now_ms = self._clock_ms()
         if not credential.isascii():
             raise CredentialRefused("it contains non-ASCII characters")
@@ -228,24 +229,13 @@ class Credentials:
                 name.
         """
         auth = self._auth()
-        if auth.revision != self._auth_revision:
-            self._refresh_caches(auth)
         for name in names:
-            user = self._certificate_users.get(name)
+            user = auth.certificate_users.get(name)
             if user is not None and name:
                 return Proof(user, auth.revision)
         if names and names[0] in auth.users:
             return Proof(names[0], auth.revision)
         return None
-
-    def _refresh_caches(self, auth: AuthStore) -> None:
-        """Update the caches after users, roles or keys have changed."""
-        self._auth_revision = auth.revision
-        if self.keys.has_new_secrets():
-            self._proofs.clear()
-        self._certificate_users = {
-            name: user.user for user in auth.users.values() for name in user.certificate_names
-        }
 
     # ------------------------------------------------------------ issuing
 
