@@ -140,8 +140,13 @@ def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
             check_item(f"{field}[{index}]", item)
 
 
+def map_limit(field: str) -> int:
+    """Return how many entries the map in a field may have."""
+    return POSITIONS_MAX if field == "after" else MAP_MAX
+
+
 def _check_map(field: str, value: dict[str, Any]) -> None:
-    limit = POSITIONS_MAX if field == "after" else MAP_MAX
+    limit = map_limit(field)
     if len(value) > limit:
         raise invalid(field, f"must have at most {limit} items")
     for key, item in value.items():

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
@@ -52,8 +52,6 @@ logger = logging.getLogger("coordinator.api")
 
 EXPIRY_TIMER_MAX_SECONDS = 86_400.0
 """The longest timer for the expiry of a token; later expiries are checked again and re-armed."""
-CONNECTION_STREAMS: Final = 10
-"""The cost of identifying a connection's user again, counted in streams."""
 EXPIRY_GRACE_SECONDS: Final = 3.0
 """How long streams stay open after their token has expired, so that the client can send a new
 one."""
@@ -341,24 +339,26 @@ class Connection(Responder):
     def _set_expiry_timer(self, seconds: float, work: Callable[[], None]) -> None:
         self._expiry = asyncio.get_running_loop().call_later(seconds, work)
 
-    def reauthorize(self) -> int:
-        """Identify the user again, and end the streams that this user may not have.
-
-        Returns:
-            The cost, in streams; see `CONNECTION_STREAMS`.
-        """
+    def reauthorize(self) -> Iterator[None]:
+        """Identify the user again, and end the streams that it may not have; yield after each."""
+        if self.is_closed:
+            return
         if self.identify is not None:
             try:
                 self.set_caller(self.identify())
             except CoordinatorError as error:
                 is_enabled = self.node.machine.auth.enabled
                 if is_enabled and self.is_awaiting_token:
-                    return CONNECTION_STREAMS
+                    return
                 self.set_caller(Caller(origin=self.caller.origin))
                 if not is_enabled:
                     self.refuse(error)
-                    return CONNECTION_STREAMS
-        return CONNECTION_STREAMS + self.end_unauthorized_streams()
+                    return
+        for id in list(self.streams):
+            if self.is_awaiting_token:  # The token has expired meanwhile; its grace period applies.
+                return
+            self._end_if_unauthorized(id)
+            yield
 
     def expire_token(self) -> None:
         """Log the caller out unless its token was renewed; the streams end after a grace period."""
@@ -377,29 +377,27 @@ class Connection(Responder):
         self.is_awaiting_token = False
         self.end_unauthorized_streams(Unauthenticated(INVALID_TOKEN, reason="expired"))
 
-    def end_unauthorized_streams(self, reason: CoordinatorError | None = None) -> int:
+    def end_unauthorized_streams(self, reason: CoordinatorError | None = None) -> None:
         """End the streams for which the caller has no permission any more.
 
         Also call this after a login or logout on the connection.
 
         Args:
             reason: The error that ends the streams; `PermissionDenied` by default.
-
-        Returns:
-            The number of streams that were checked.
         """
-        streams = list(self.streams)
-        for id in streams:
-            request = self.requests.get(id)
-            if request is None:
-                continue
-            try:
-                authorize(self.node, self.caller, request)
-            except (PermissionDenied, NotFound) as refusal:  # A rule may hide its object.
-                self.fail(id, reason or refusal)
-            except CoordinatorError:
-                self.fail(id, reason or PermissionDenied(PERMISSION_DENIED))
-        return len(streams)
+        for id in list(self.streams):
+            self._end_if_unauthorized(id, reason)
+
+    def _end_if_unauthorized(self, id: int, reason: CoordinatorError | None = None) -> None:
+        request = self.requests.get(id)
+        if request is None or id not in self.streams:
+            return
+        try:
+            authorize(self.node, self.caller, request)
+        except (PermissionDenied, NotFound) as refusal:  # A rule may hide its object.
+            self.fail(id, reason or refusal)
+        except CoordinatorError:
+            self.fail(id, reason or PermissionDenied(PERMISSION_DENIED))
 
     def admit_stream(self, id: int) -> None:
         """Check that one more stream may be opened, before a change that opens it is made.

@@ -8,6 +8,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.connection import Connection
+from coordinator.api.element_counts import LEASES_PER_RENEWAL
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import HISTORY_ERRORS
 from coordinator.api.limits.settings import Limits
@@ -54,7 +55,6 @@ if TYPE_CHECKING:
 
     from coordinator.node.node import Node
 
-LEASES_PER_RENEWAL = 10_000
 PERIODIC_RENEWAL_MS = 1000
 """A renewal that comes this long after the connection's previous one may wait for others."""
 JSON_KEYS_MAX = 10_000

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
+
+from coordinator.node.clients.time_budget import BUDGET_SECONDS, time_budget
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
     from coordinator.api.login.authentication import Authenticator
     from coordinator.node.node import Node
-
-STREAMS_PER_TICK: Final = 5000
-"""How many open streams one tick re-authorizes after users or roles have changed."""
 
 
 class Reauthorizable(Protocol):
     """Has open streams that end when its caller loses the permission for them."""
 
-    def reauthorize(self) -> int:
-        """End the streams that the caller has lost permission for; return the cost in streams."""
+    def reauthorize(self) -> Iterator[None]:
+        """End the streams that the caller has lost permission for; yield after each check."""
 
 
 class Reauthorizer:
@@ -45,17 +45,30 @@ class Reauthorizer:
         self._connections = connections
         self.calls: dict[Reauthorizable, None] = {}
         self._checked = (-1, -1)  # The auth revision and the number of logouts at the last pass.
-        self._waiting: deque[Reauthorizable] = deque()
+        self._waiting: deque[Iterator[None]] = deque()
+        self._is_scheduled = False
 
     def tick(self) -> None:
-        """Re-authorize a bounded number of streams; to be called several times a second."""
+        """Start a pass over all streams if one is needed; to be called several times a second."""
         if not self._waiting:
             state = (self._node.machine.auth.revision, self._authenticator.logouts)
             if state == self._checked:
                 return
             self._checked = state
-            self._waiting.extend(self._connections())
-            self._waiting.extend(self.calls)
-        budget = STREAMS_PER_TICK
-        while self._waiting and budget > 0:
-            budget -= 1 + self._waiting.popleft().reauthorize()
+            self._waiting.extend(each.reauthorize() for each in (*self._connections(), *self.calls))
+        if not self._is_scheduled:
+            self._advance()
+
+    def _advance(self) -> None:
+        """Work for one time budget, and then leave as much time to requests."""
+        self._is_scheduled = False
+        is_spent = time_budget()
+        while self._waiting:
+            try:
+                next(self._waiting[0])
+            except StopIteration:
+                self._waiting.popleft()
+            if is_spent():
+                self._is_scheduled = True
+                asyncio.get_running_loop().call_later(BUDGET_SECONDS, self._advance)
+                return

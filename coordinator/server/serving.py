@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from coordinator.api.connection import Connection
 from coordinator.api.http.params import ParamsReader
@@ -12,10 +11,12 @@ from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.login.authentication import Authenticator
 from coordinator.api.login.origin_check import OriginCheck
+from coordinator.node.clients.time_budget import time_budget
 from coordinator.server.leader_wait import LeaderWait
 from coordinator.server.reauthorizer import Reauthorizer
+from coordinator.server.websocket.counting_decoder import CountingDecoder
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Stopping
-from coordinator_sdk.protocol.codec import CODECS, RequestDecoder
+from coordinator_sdk.protocol.codec import CODECS
 
 if TYPE_CHECKING:
     import asyncio
@@ -29,10 +30,6 @@ if TYPE_CHECKING:
     from coordinator.server.websocket.connection import WebSocketConnection
 
     MakeHttp2 = Callable[[set[Any], tuple[str, int], ConnectionSlot], asyncio.Protocol]
-
-
-NOTIFIED_PER_TURN: Final = 250
-"""How many clients are notified of a new leader in one turn."""
 
 
 class StreamedAnswer(Protocol):
@@ -89,10 +86,10 @@ class Serving:
         self.authenticator = authenticator
         self.limits = limits
         self.decoders = {
-            name: RequestDecoder(tuple(dispatcher.operations), codec)
+            name: CountingDecoder(tuple(dispatcher.operations), codec, limits.txn_ops)
             for name, codec in CODECS.items()
         }
-        self.params = ParamsReader(dispatcher.operations)
+        self.params = ParamsReader(dispatcher.operations, limits.txn_ops)
         self.websockets: dict[WebSocketConnection, None] = {}
         self.http_streams: dict[StreamedAnswer, QuotaUse | None] = {}
         self.large_change_budget = dispatcher.large_change_budget
@@ -103,6 +100,7 @@ class Serving:
         self.shortcut: Shortcut | None = None
         self.health_answers = {True: 0, False: 0}
         self.leader_wait = LeaderWait(node.cluster.leader_watch, config.election_timeout)
+        self._unnotified: Iterator[WebSocketConnection] = iter(())
         node.cluster.leader_watch.on_lost.append(self._on_leader_lost)
         node.on_refusal.append(self._on_refusal)
         node.cluster.leader_watch.on_found.append(self._on_leader_found)
@@ -124,12 +122,7 @@ class Serving:
         They resend their unanswered requests there. Clients that can read without a leader are only
         notified, and stay until they have found a member with a leader; so do HTTP streams.
         """
-        error = NoLeader("the member has lost the leader")
-        for websocket in list(self.websockets):
-            if websocket.slot.is_standby:  # Its client may need it because the leader has failed.
-                continue
-            if websocket.greeting is None or not websocket.greeting.stay():
-                websocket.send_away(error, "no leader")
+        self._notify_all(_report_lost_leader)
         for stream in list(self.http_streams):
             stream.stand_still(self.node.cluster.leader_watch.leaderless_ms)
 
@@ -144,15 +137,27 @@ class Serving:
         """Notify the remaining clients that there is a leader again."""
         for stream in list(self.http_streams):
             stream.stand_still(0)
-        self._announce(iter(list(self.websockets)))
+        self._notify_all(lambda websocket: websocket.announce())
 
-    def _announce(self, websockets: Iterator[WebSocketConnection]) -> None:
-        """Send the member's status to a batch of clients, and schedule the next batch."""
-        batch = list(islice(websockets, NOTIFIED_PER_TURN))
-        for websocket in batch:
-            websocket.announce()
-        if len(batch) == NOTIFIED_PER_TURN:
-            self.node.turns.soon(partial(self._announce, websockets))
+    def _notify_all(self, notify: Callable[[WebSocketConnection], None]) -> None:
+        """Notify all clients of a lost or found leader, in turns; an earlier notice is outdated."""
+        self._unnotified = iter(list(self.websockets))
+        self._notify_some(self._unnotified, notify)
+
+    def _notify_some(
+        self,
+        websockets: Iterator[WebSocketConnection],
+        notify: Callable[[WebSocketConnection], None],
+    ) -> None:
+        if websockets is not self._unnotified:
+            return
+        is_spent = time_budget()
+        for websocket in websockets:
+            if websocket in self.websockets:
+                notify(websocket)
+            if is_spent():
+                self.node.turns.soon(partial(self._notify_some, websockets, notify))
+                return
 
     def admit_stream(self, stream: StreamedAnswer, caller: Caller) -> None:
         """Register a streaming HTTP response, and count it against its user's quota.
@@ -175,3 +180,10 @@ class Serving:
         """End all streaming HTTP responses."""
         for stream in list(self.http_streams):
             stream.stop(Stopping("the member is shutting down"))
+
+
+def _report_lost_leader(websocket: WebSocketConnection) -> None:
+    if websocket.slot.is_standby:  # Its client may need it because the leader has failed.
+        return
+    if websocket.greeting is None or not websocket.greeting.stay():
+        websocket.send_away(NoLeader("the member has lost the leader"), "no leader")

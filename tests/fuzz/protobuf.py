@@ -10,6 +10,7 @@ from google.protobuf.message import DecodeError
 from coordinator.net.grpc.classes import encoded
 from coordinator.server.etcd.errors import StatusError
 from coordinator.server.etcd.messages import message_json, translate
+from coordinator_sdk.errors import InvalidRequest
 from tests.fuzz import Parse
 from tests.fuzz.etcd_messages import KINDS, filled, kind_of
 
@@ -32,10 +33,10 @@ def parse(data: bytes) -> bool:
     except DecodeError:
         return False
     if translation := TRANSLATIONS.get(kind.DESCRIPTOR.name):
-        with contextlib.suppress(StatusError):
+        with contextlib.suppress(StatusError, InvalidRequest):
             translation(message)
     message.DiscardUnknownFields()
-    assert message_json.from_json(kind, message_json.to_json(message)) == message
+    assert message_json.from_json(kind, message_json.to_json(message), ops_max=len(data)) == message
     return True
 
 

@@ -12,10 +12,19 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import islice
 from typing import Annotated, Any, ForwardRef, Literal, Union
 
 from msgspec import Struct, inspect
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema, create_model
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    WithJsonSchema,
+    create_model,
+    model_validator,
+)
 
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.conversion import (
@@ -30,6 +39,7 @@ from coordinator.api.http.conversion import (
 from coordinator_sdk.errors import InvalidRequest
 
 INT64_MAX = (1 << 63) - 1
+_FEW_FIELDS = 16
 
 
 def parse_id(value: Any) -> Any:
@@ -57,6 +67,16 @@ Encoding = Literal["utf-8", "base64"]
 
 class _Body(BaseModel):
     model_config = ConfigDict(extra="forbid")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _keep_one_unknown_field(cls, plain: Any) -> Any:
+        """Spare pydantic an error for each of many unknown fields; only the first is reported."""
+        if not isinstance(plain, dict) or len(plain) <= _FEW_FIELDS:
+            return plain
+        known = cls.model_fields
+        unknown = islice((name for name in plain if name not in known), 1)
+        return {name: plain[name] for name in (*known, *unknown) if name in plain}
 
 
 class _Answer(BaseModel):
@@ -273,7 +293,8 @@ def _type(info: inspect.Type, is_body: bool) -> Any:
     if isinstance(info, inspect.StrType):
         return str
     if isinstance(info, inspect.ListType):
-        return list[_type(info.item_type, is_body)]  # type: ignore[misc]
+        items = list[_type(info.item_type, is_body)]  # type: ignore[misc,valid-type]
+        return Annotated[items, Field(fail_fast=True)] if is_body else items
     if isinstance(info, inspect.DictType):
         return dict[str, _type(info.value_type, is_body)]  # type: ignore[misc]
     if isinstance(info, inspect.StructType):

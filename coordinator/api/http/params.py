@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pydantic import BaseModel, ValidationError
 
+from coordinator.api.element_counts import check_counts
 from coordinator.api.http.conversion import plan_of, struct_of
 from coordinator.api.http.models import invalid_field, params_model
 from coordinator_sdk.protocol.requests import BaseRequest, items_of
@@ -50,7 +51,8 @@ class ParamsReader:
         kinds: The request types by the name of their operation.
     """
 
-    def __init__(self, operations: Mapping[type[Any], Operation]) -> None:
+    def __init__(self, operations: Mapping[type[Any], Operation], ops_max: int) -> None:
+        self._ops_max = ops_max
         self._operations = operations
         self._models: dict[type[Struct], type[BaseModel]] = {}
         self.kinds = {str(kind.__struct_config__.tag): kind for kind in operations}
@@ -71,6 +73,7 @@ class ParamsReader:
         Raises:
             InvalidRequest: A field is unknown, missing or of the wrong type; the error names it.
         """
+        check_counts(kind, params, self._ops_max)
         try:
             body = self.model(kind).model_validate(params)
         except ValidationError as error:

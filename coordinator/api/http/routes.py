@@ -32,6 +32,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 
 from coordinator.api.connection import internal_error
+from coordinator.api.element_counts import check_counts
 from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
 from coordinator.api.http.conversion import to_json_in_turns
@@ -112,6 +113,7 @@ class JsonRoute(APIRoute):
 
         operation = self.operation_id or self.name
         is_open = operation in OPEN_ROUTES
+        request_type = getattr(self.endpoint, "request_type", None)
         content = self.responses.get(200, {}).get("content", ())
         parameters = Parameters(self.dependant, is_stream=EVENTS_TYPE in content)
 
@@ -128,7 +130,7 @@ class JsonRoute(APIRoute):
             try:
                 if request.method in ("POST", "PUT", "PATCH") and self.body_field is not None:
                     request = _StrictRequest(request.scope, request.receive)
-                    await _check_body(request)
+                    await _check_body(request, request_type)
                 response: Response = await inner(request)
             except (CoordinatorError, HTTPException, ValidationException):
                 raise
@@ -141,13 +143,15 @@ class JsonRoute(APIRoute):
         return handle
 
 
-async def _check_body(request: _StrictRequest) -> None:
+async def _check_body(request: _StrictRequest, request_type: type[Struct] | None) -> None:
     if not await request.body():
         return
     kind = request.headers.get("content-type", "").split(";")[0].strip().lower()
     if kind != JSON_TYPE and not kind.endswith("+json"):
         raise invalid("content-type", f"this route accepts {JSON_TYPE}, not {kind or 'nothing'!r}")
-    await request.json()
+    plain = await request.json()
+    if request_type is not None:
+        check_counts(request_type, plain, request.app.state.dispatcher.limits.txn_ops)
 
 
 async def call(request: Request, body: Struct) -> tuple[int, Any]:
@@ -387,6 +391,7 @@ class _FieldLayout:
             return await serve(request, struct)
 
         endpoint.__signature__ = Signature(arguments)  # type: ignore[attr-defined]
+        endpoint.request_type = kind  # type: ignore[attr-defined]
         endpoint.__name__ = operation_id(kind)
         return endpoint
 

@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.reading import NowView, in_turns
+from coordinator.node.clients.time_budget import time_budget
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 
@@ -20,10 +21,8 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace.records import Events
 
 _TASK: Final = "Counting records for metrics"
-WORK_PER_TURN: Final = 20_000
-"""Units of work in one turn; skipping a revision that changed one user key costs one unit."""
-CHANGE_WORK: Final = 10
-"""Units of work that processing one change costs."""
+CHANGES_PER_STEP: Final = 20
+"""How many changes of one revision are processed between two checks of the time budget."""
 REFINE_STEPS_MAX: Final = 20
 """How many unfinished steps of `Tally.refine` one scrape runs; the next scrape continues."""
 
@@ -152,29 +151,33 @@ class TallyFollower:
         keyspace = self._keyspace
         if keyspace is None:
             return True
-        log, last, budget = keyspace.log, keyspace.revision, WORK_PER_TURN
-        while self._revision < last and budget > 0:
+        log, last = keyspace.log, keyspace.revision
+        is_spent = time_budget()
+        while self._revision < last:
             events = log.events(self._revision + 1)
             if events is None:
                 skipped = log.following(self._revision) - 1
                 assert skipped > self._revision, "the log holds what is still to be counted"
                 self._revision = skipped
-                continue
-            if len(events) == 1 and events[0][0] != SYSTEM:  # Most of what busy clients write.
+            elif len(events) == 1 and events[0][0] != SYSTEM:  # Most of what busy clients write.
                 self._revision += 1
-                budget -= 1
-                continue
-            start, end = self._position, self._position + budget // CHANGE_WORK + 1
-            self._position = min(len(events), end)
-            self._apply(events[start : self._position])
-            budget -= CHANGE_WORK * (self._position - start)
-            if self._position == len(events):
-                for tally in self._touched:
-                    tally.end_revision()
-                self._touched.clear()
-                self._revision, self._position = self._revision + 1, 0
+            else:
+                self._step(events)
+            if is_spent():
+                break
         log.hold(self, self._revision)
         return self._revision == last
+
+    def _step(self, events: Events) -> None:
+        """Process the next few changes of the next revision."""
+        start = self._position
+        self._position = min(len(events), start + CHANGES_PER_STEP)
+        self._apply(events[start : self._position])
+        if self._position == len(events):
+            for tally in self._touched:
+                tally.end_revision()
+            self._touched.clear()
+            self._revision, self._position = self._revision + 1, 0
 
     def _apply(self, events: Events) -> None:
         self.taken += len(events)

@@ -10,5 +10,6 @@ so that it does not delay other requests. It still sees a single revision, becau
 `coordinator.state.keyspace.pinned.PinnedSpace` keeps the versions that are overwritten meanwhile.
 An operation that is declared as a `ListQuery` always reads this way.
 
-A connection with many requests starts them a share at a time (`shares`).
+A connection with many requests starts them a share at a time (`shares`). A background pass over all
+connections or changes pauses whenever it has spent its `time_budget`.
 """

@@ -10,7 +10,6 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.connection import (
-    CONNECTION_STREAMS,
     EXPIRY_GRACE_SECONDS,
     EXPIRY_TIMER_MAX_SECONDS,
 )
@@ -23,6 +22,8 @@ from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.cluster import LeaderMove
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
     from coordinator.server.etcd.calls import Call
@@ -92,8 +93,8 @@ class AuthorizedCall(CallHandler):
         self._calls[self] = None
         self._schedule_expiry()
 
-    def authorize_again(self) -> int:
-        """Re-check the permissions that the stream needs; return the number of checks made.
+    def authorize_again(self) -> Iterator[None]:
+        """Re-check the permissions that the stream needs; yield after each check.
 
         Raises:
             CoordinatorError: The caller has lost one of them.
@@ -111,25 +112,26 @@ class AuthorizedCall(CallHandler):
         if self._timer is not None:
             self._timer.cancel()
 
-    def reauthorize(self) -> int:
-        """Identify and authorize the caller again; return the work done, counted in checks."""
+    def reauthorize(self) -> Iterator[None]:
+        """Identify and authorize the caller again; yield after each check."""
         call = self.call
         if self not in self._calls or call.token_error is not None:
-            return 0  # The call has ended, or its token was refused from the start.
-        work = 0
+            return  # The call has ended, or its token was refused from the start.
         try:
             if not (call.caller.is_login and 0 < call.caller.expires_ms <= now_ms()):
-                work = CONNECTION_STREAMS
                 call.caller = call.identify_again()
                 self._schedule_expiry()
         except CoordinatorError as error:
             self.end(error)
-            return work
+            return
         try:
-            return work + self.authorize_again()
+            yield from self.authorize_again()
         except CoordinatorError as error:
             call.fail(0, error)
-            return work + 1
+
+    def _on_expiry(self) -> None:
+        for _ in self.reauthorize():
+            pass
 
     def _schedule_expiry(self) -> None:
         """Set a timer that re-authorizes the stream when its caller's credential expires."""
@@ -140,7 +142,7 @@ class AuthorizedCall(CallHandler):
         if caller.expires_ms and not caller.is_login:
             left_s = max(0.0, (caller.expires_ms - now_ms()) / 1000) + EXPIRY_GRACE_SECONDS
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(min(left_s, EXPIRY_TIMER_MAX_SECONDS), self.reauthorize)
+            self._timer = loop.call_later(min(left_s, EXPIRY_TIMER_MAX_SECONDS), self._on_expiry)
 
 
 def require_unexpired(call: Call) -> None:

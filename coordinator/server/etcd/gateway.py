@@ -140,7 +140,7 @@ class Gateway:
             timeout_s = _timeout_s(headers.get(b"grpc-timeout"))
             await call.begin(scope, token)
             if served.unary is not None:
-                call.ask(message_json.from_json(served.method.request, body))
+                call.ask(message_json.from_json(served.method.request, body, call.limits.txn_ops))
             else:
                 call.open_stream()
                 call.spawn(0, _feed_body(call, body))

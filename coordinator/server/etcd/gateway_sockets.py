@@ -60,7 +60,7 @@ async def _read_requests(call: GatewayCall, receive: Receive) -> None:
     while (event := await receive())["type"] == "websocket.receive":
         data = event.get("bytes") or (event.get("text") or "").encode()
         try:
-            messages = message_json.messages(call.served.method.request, data)
+            messages = message_json.messages(call.served.method.request, data, call.limits.txn_ops)
             if call.handler is not None:
                 await call.feed(messages)
                 continue

@@ -80,16 +80,27 @@ def _parse(text: str) -> tuple[Any, bool]:
 
 def _check_text(request: dict[str, Any]) -> None:
     """Check that all text in a request is valid Unicode."""
-    waiting: list[tuple[tuple[int | str, ...], Any]] = [((), request)]
-    while waiting:
-        path, value = waiting.pop()
-        if isinstance(value, dict):
-            waiting += [(path, name) for name in value]
-            waiting += [((*path, name), inner) for name, inner in value.items()]
-        elif isinstance(value, list):
-            waiting += [((*path, index), inner) for index, inner in enumerate(value)]
-        elif isinstance(value, str) and _has_surrogate(value):
-            raise invalid_field(path[1:] or path, "contains an unpaired surrogate", "message")
+    try:
+        path = _find_surrogate(request)
+    except RecursionError:
+        raise invalid("message", "is nested too deeply") from None
+    if path is not None:
+        raise invalid_field(path[1:] or path, "contains an unpaired surrogate", "message")
+
+
+def _find_surrogate(plain: dict[str, Any] | list[Any]) -> tuple[int | str, ...] | None:
+    """Return the path to a text with a surrogate, or to an object with such a name; else None."""
+    if isinstance(plain, dict) and _has_surrogate("".join(plain)):
+        return ()
+    for step, value in plain.items() if isinstance(plain, dict) else enumerate(plain):
+        if type(value) is str:
+            if _has_surrogate(value):
+                return (step,)
+        elif value and type(value) in (dict, list):
+            path = _find_surrogate(value)
+            if path is not None:
+                return (step, *path)
+    return None
 
 
 def _integer(request: dict[str, Any], name: str, least: int = 0) -> int:

@@ -72,7 +72,7 @@ async def test_reauthenticating_in_time_keeps_all_streams(
         later(house.member, HOUR_MS)
         connection.expire_token()
         assert connection.caller.actor == ""
-        connection.reauthorize()  # As when users change in that moment.
+        list(connection.reauthorize())  # As when users change in that moment.
         assert watch in connection.streams
         token = await house.token("ana")
         assert (await socket.call(Reauthenticate(token), auth.Identity)).user == "ana"
@@ -91,10 +91,10 @@ async def test_expired_streams_end_though_auth_was_briefly_off(
         connection.expire_token()
         users = house.member.node.machine.auth
         users.enabled = False
-        connection.reauthorize()
+        list(connection.reauthorize())
         assert watch in connection.streams
         users.enabled = True
-        connection.reauthorize()
+        list(connection.reauthorize())
         assert watch not in connection.streams
 
 
@@ -110,7 +110,7 @@ async def test_require_auth_ends_expired_streams_when_auth_is_off(
         house.member.serving.authenticator._is_required = True
         monkeypatch.setattr(authentication, "is_this_machine", lambda address: False)
         house.member.node.machine.auth.enabled = False
-        connection.reauthorize()
+        list(connection.reauthorize())
         assert not connection.streams
 
 

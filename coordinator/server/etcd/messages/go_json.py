@@ -86,6 +86,8 @@ def single_value(text: str) -> Any:
 
 def without_surrogates(text: str) -> str:
     """Replace lone surrogates, which no encoding can represent."""
+    if text.isascii():
+        return text
     return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
 

@@ -16,9 +16,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from google.protobuf.descriptor import FieldDescriptor
 
+from coordinator.api.element_counts import check_txn_level, txn_counts
 from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.errors import StatusError
 from coordinator.server.etcd.messages import go_json
+from coordinator.state.keyspace.check import OPS_MAX
+from coordinator_sdk.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,7 +34,7 @@ DEPTH_MAX = 98
 """Protobuf decodes 100 levels, and the response to a request may be two levels deeper than it."""
 _64_BIT_TYPES = (FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64)
 _BASE64 = re.compile(
-    r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?",
+    r"(?:[A-Za-z0-9+/]{4})*+(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?",
 )
 _WITHOUT_NEWLINES = {ord("\r"): None, ord("\n"): None}
 _ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
@@ -86,17 +89,19 @@ def _plain_value(field: FieldDescriptor, value: Any) -> Any:
 # ---------------------------------------------------------------- requests
 
 
-def from_json(kind: type[Message], text: bytes) -> Message:
+def from_json(kind: type[Message], text: bytes, ops_max: int = OPS_MAX) -> Message:
     """Decode the first message of a text, and ignore the rest.
 
     Raises:
         StatusError: The text is not JSON, or not a message of this type.
     """
-    return next(messages(kind, text), None) or kind()
+    return next(messages(kind, text, ops_max), None) or kind()
 
 
-def messages(kind: type[Message], text: bytes) -> Iterator[Message]:
+def messages(kind: type[Message], text: bytes, ops_max: int = OPS_MAX) -> Iterator[Message]:
     """Yield the messages of a text, one after the other.
+
+    A transaction with more than ``ops_max`` operations is refused before they are converted.
 
     Raises:
         StatusError: The next value is not JSON, or not a message of this type.
@@ -105,10 +110,12 @@ def messages(kind: type[Message], text: bytes) -> Iterator[Message]:
         for content in go_json.values(text):
             message = kind()
             if content is not None:
-                _fill(message, content, 0)
+                _fill(message, content, 0, ops_max)
             yield message
     except go_json.MalformedJson as error:
         raise _invalid_argument(str(error)) from None
+    except InvalidRequest as error:
+        raise _invalid_argument(error.message) from None
 
 
 def _type_error(value: Any, wanted: str, *, shows_number: bool = False) -> StatusError:
@@ -126,11 +133,13 @@ def _type_error(value: Any, wanted: str, *, shows_number: bool = False) -> Statu
     return _invalid_argument(f"json: cannot unmarshal {given} into Go value of type {wanted}")
 
 
-def _fill(message: Message, content: Any, depth: int) -> None:
+def _fill(message: Message, content: Any, depth: int, ops_max: int) -> None:
     if not isinstance(content, dict):
         raise _type_error(content, _MESSAGE)
     if depth > DEPTH_MAX:
         raise _invalid_argument("json: nested too deeply")
+    if message.DESCRIPTOR.name == "TxnRequest":
+        ops_max = check_txn_level(txn_counts(content), ops_max)
     fields = _fields(message.DESCRIPTOR)
     for name, value in content.items():
         field = fields.get(name)
@@ -139,19 +148,21 @@ def _fill(message: Message, content: Any, depth: int) -> None:
         if field.is_repeated:
             if not isinstance(value, list):
                 raise _type_error(value, _LIST)
-            _fill_list(getattr(message, field.name), field, value, depth)
+            _fill_list(getattr(message, field.name), field, value, depth, ops_max)
         elif field.type == FieldDescriptor.TYPE_MESSAGE:
             part = getattr(message, field.name)
             part.SetInParent()
-            _fill(part, value, depth + 1)
+            _fill(part, value, depth + 1, ops_max)
         else:
             setattr(message, field.name, _value(field, value))
 
 
-def _fill_list(target: Any, field: FieldDescriptor, values: list[Any], depth: int) -> None:
+def _fill_list(
+    target: Any, field: FieldDescriptor, values: list[Any], depth: int, ops_max: int
+) -> None:
     for value in values:
         if field.type == FieldDescriptor.TYPE_MESSAGE:
-            _fill(target.add(), value, depth + 1)
+            _fill(target.add(), value, depth + 1, ops_max)
         else:
             target.append(_value(field, value))
 
@@ -192,6 +203,7 @@ def _enum(field: FieldDescriptor, value: Any) -> int:
     return named.number
 
 
+@cache
 def _go_name(enum: EnumDescriptor) -> str:
     package = enum.file.package
     return f"{package}.{enum.full_name.removeprefix(package + '.').replace('.', '_')}"

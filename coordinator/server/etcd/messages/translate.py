@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from coordinator.api.element_counts import TXN_LISTS, check_txn_level
 from coordinator.net.grpc.classes import (
     DeleteRangeResponse,
     EventMessage,
@@ -13,6 +14,7 @@ from coordinator.net.grpc.classes import (
     RangeResponse,
     TxnResponse,
 )
+from coordinator.state.keyspace.check import OPS_MAX
 from coordinator_sdk.protocol.kv import (
     Compare,
     Delete,
@@ -73,16 +75,21 @@ def delete_of(m: Message) -> Delete:
     return Delete(m.key, m.range_end, m.prev_kv)
 
 
-def txn_of(m: Message) -> Txn:
-    """Translate a TxnRequest; an unknown operation becomes None, which the checks refuse."""
+def txn_of(m: Message, ops_max: int = OPS_MAX) -> Txn:
+    """Translate a TxnRequest; an unknown operation becomes None, which the checks refuse.
+
+    Raises:
+        InvalidRequest: It has too many operations.
+    """
+    nested_max = check_txn_level({name: len(getattr(m, name)) for name in TXN_LISTS}, ops_max)
     return Txn(
         [compare_of(part) for part in m.compare],
-        [_op_of(part) for part in m.success],
-        [_op_of(part) for part in m.failure],
+        [_op_of(part, nested_max) for part in m.success],
+        [_op_of(part, nested_max) for part in m.failure],
     )
 
 
-def _op_of(m: Message) -> Any:
+def _op_of(m: Message, ops_max: int) -> Any:
     kind = m.WhichOneof("request")
     if kind == "request_put":
         return put_of(m.request_put)
@@ -91,7 +98,7 @@ def _op_of(m: Message) -> Any:
         return _range_of(m.request_range, m.request_range.revision)
     if kind == "request_delete_range":
         return delete_of(m.request_delete_range)
-    return txn_of(m.request_txn) if kind == "request_txn" else None
+    return txn_of(m.request_txn, ops_max) if kind == "request_txn" else None
 
 
 def compare_of(m: Message) -> Compare:

@@ -23,6 +23,8 @@ from coordinator.server.etcd.services.service import EtcdService
 from coordinator_sdk.protocol.kv import Delete, KeyValue, Put, Txn, TxnResult, Watch
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.net.grpc.classes import Message
     from coordinator.server.etcd.calls import Call
 
@@ -94,9 +96,11 @@ class _Observation(AuthorizedCall):
             self._recipe = Recipe(self._elections.shared, self.call, message.name)
             self.call.spawn(0, self._observe(self._recipe))
 
-    def authorize_again(self) -> int:
+    def authorize_again(self) -> Iterator[None]:
         """Check that the caller may read the keys."""
-        return 1 if self._recipe is None else self._recipe.authorize()
+        if self._recipe is not None:
+            self._recipe.authorize()
+        yield
 
     async def _observe(self, recipe: Recipe) -> None:
         """Send each leader and each value that it proclaims, until the call ends."""

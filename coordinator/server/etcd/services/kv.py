@@ -83,7 +83,7 @@ class KVService(EtcdService):
         await call.answer_long(0, revision, result)
 
     def _txn(self, call: Call, m: Message) -> None:
-        op = translate.txn_of(m)
+        op = translate.txn_of(m, self._ops_max)
         check.check(op, self._ops_max, strict=False)
         if not only_reads(op) or is_large(self.node.machine, op):
             self._refuse_if_too_large(m)

@@ -26,6 +26,8 @@ from coordinator_sdk.protocol.kv import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.net.grpc.classes import Message
     from coordinator.server.etcd.calls import Call
 
@@ -128,7 +130,7 @@ class _Renewals(AuthorizedCall):
         if not self._in_flight:
             self.call.finish()
 
-    def authorize_again(self) -> int:
+    def authorize_again(self) -> Iterator[None]:
         """Check that the caller may renew leases at all."""
         authorize(self._leases.node, self.call.caller, LeaseKeepAlive([]))
-        return 1
+        yield

@@ -35,6 +35,8 @@ from coordinator_sdk.protocol.kv import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.server.etcd.calls import Call
     from coordinator.server.etcd.services.service import Shared
 
@@ -87,14 +89,13 @@ class Recipe:
         check.check(op, strict=False)
         return await self.ask(op)
 
-    def authorize(self) -> int:
-        """Check that the caller may read the keys; return the number of checks made.
+    def authorize(self) -> None:
+        """Check that the caller may read the keys.
 
         Raises:
             CoordinatorError: The caller lacks the permission.
         """
         authorize(self._node, self._call.caller, Watch(self.prefix, self.end))
-        return 1
 
     async def _enqueue(self, lease: int, value: bytes) -> tuple[bytes, int, int]:
         """Create the call's key in the queue, unless it exists.
@@ -231,6 +232,7 @@ class _WaitingCall(AuthorizedCall):
         super().__init__(recipe.shared.serving, call)
         self._recipe = recipe
 
-    def authorize_again(self) -> int:
+    def authorize_again(self) -> Iterator[None]:
         """Check that the caller may read the keys."""
-        return self._recipe.authorize()
+        self._recipe.authorize()
+        yield

@@ -20,6 +20,8 @@ from coordinator_sdk.errors import CoordinatorError, Exhausted, InvalidRequest, 
 from coordinator_sdk.protocol.kv import Event, WatchCancelled, WatchEvents
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.net.grpc.classes import Message
     from coordinator.server.etcd.calls import Call
     from coordinator.server.etcd.services.service import Shared
@@ -122,10 +124,12 @@ class WatchCall(AuthorizedCall):
             return _reason(status_of(error))
         return ""
 
-    def authorize_again(self) -> int:
-        """Cancel the watches that the caller has no permission for; return the number checked."""
-        checked = len(self._ops)
-        for watch_id, op in list(self._ops.items()):
+    def authorize_again(self) -> Iterator[None]:
+        """Cancel the watches that the caller has no permission for; yield after each check."""
+        for watch_id in list(self._ops):
+            op = self._ops.get(watch_id)
+            if op is None:  # It has ended since the pass began.
+                continue
             try:
                 authorize(self._node, self.call.caller, op)
             except Unauthenticated as error:
@@ -133,7 +137,7 @@ class WatchCall(AuthorizedCall):
                 break
             except CoordinatorError as error:
                 self._cancel(watch_id, _reason(status_of(error)))
-        return checked
+            yield
 
     def end(self, error: CoordinatorError) -> None:
         """End all watches with the error, and then the call."""
