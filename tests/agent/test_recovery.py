@@ -15,22 +15,26 @@ from coordinator.agent.registry import Registry
 from coordinator.agent.waiting import Waiters
 from coordinator.cli import serve
 from coordinator.cli.server.agent import settings_of
-from coordinator_sdk import Client, ClusterMismatch, _internal
+from coordinator_sdk import Client, ClusterMismatch, NoSpace, _internal
 from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
 from coordinator_sdk._connection.standby import FIRST_SECONDS
 from tests.sdk import model
+from tests.sdk.connection import network
 from tests.sdk.connection.slow_members import Member, play
 
 pytestmark = pytest.mark.own_authentication  # The model members have no ports to secure.
 
 
 @contextlib.asynccontextmanager
-async def agent(members: list[Member], *flags: str) -> AsyncIterator[Cluster]:
+async def agent(
+    members: list[Member], *flags: str, registry: Registry | None = None
+) -> AsyncIterator[Cluster]:
     """Run an agent without its disk and its HTTP server, with the instance `host:web`."""
     endpoints = ",".join(member.url for member in members)
     command = ["agent", f"--endpoints={endpoints}", "--node=host", "--advertise=10.0.0.1", *flags]
     settings = settings_of(serve.build_parser().parse_args(command))
-    catalog, registry = Catalog(Waiters()), Registry(AsyncMock())
+    catalog = Catalog(Waiters())
+    registry = registry or Registry(AsyncMock())
     cluster = Cluster(settings, catalog)
     publisher = Publisher(settings, registry, cluster, catalog)
     loops = [asyncio.create_task(part.run()) for part in (cluster, publisher)]
@@ -136,5 +140,37 @@ def test_agents_spread_over_their_endpoints(flags: list[str], used: int):
             await asyncio.sleep(FIRST_SECONDS[1] + 5)
             assert all(one.is_live for one in agents)
             assert len({one.client.endpoint for one in agents}) == used
+
+    play(scene)
+
+
+@pytest.mark.parametrize("fault", ["kill", "freeze", "cut_off"])
+def test_an_agent_behind_a_balancer_keeps_its_session(fault: str):
+    async def scene(world: network.Network) -> None:
+        async with agent([], f"--endpoints={network.BALANCER}") as cluster:
+            await asyncio.sleep(5)
+            [session] = world.cluster.sessions
+            world.routes = list(world.members)
+            getattr(world.members[0], fault)()
+            await asyncio.sleep(120)
+            assert cluster.is_live
+            assert list(world.cluster.sessions) == [session]
+
+    network.play(scene)
+
+
+def test_a_refused_deregistration_is_retried():
+    async def scene(members: list[Member]) -> None:
+        state = members[0].cluster
+        registry = Registry(AsyncMock())
+        async with agent(members, registry=registry):
+            await asyncio.sleep(5)
+            state.refuse = lambda body: NoSpace("read-only") if body.is_change else None
+            await registry.apply({"web": None})
+            await asyncio.sleep(60)
+            assert instances(state) == ["host:web"]
+            state.refuse = lambda body: None
+            await asyncio.sleep(5)
+            assert instances(state) == []
 
     play(scene)

@@ -188,13 +188,16 @@ class RenewalSink(Sink):
         self, renewals: LeaseRenewals, leases: Sequence[int], now: Callable[[], float]
     ) -> None:
         self.call: PendingCall | None = None
+        self.is_pending = True
         self._renewals, self._leases, self._now = renewals, leases, now
 
     def set_result(self, result: LeaseKeepAliveResult, /) -> None:
         assert self.call is not None
+        self.is_pending = False
         self._renewals.answered(self._leases, result.ttls_ms, self.call.sent_at)
 
     def set_exception(self, exception: BaseException, /) -> None:
+        self.is_pending = False
         refusal = exception.message if isinstance(exception, PermissionDenied) else ""
         self._renewals.failed(self._leases, self._now(), refusal)
 

@@ -14,7 +14,7 @@ from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthentic
 from ..protocol.cluster import ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from .authentication import Authentication
-from .calls import BEAT, NOBODY, PendingCall, UncancellableSink, call_for
+from .calls import BEAT, NOBODY, PendingCall, Sink, UncancellableSink, call_for
 from .clock import now
 from .conversation import NEVER, Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
@@ -96,7 +96,7 @@ class ClusterConnection(LoopBound):
         )
         backoff = self.connector.backoff
         self._leader_search = LeaderSearch(
-            self._rotation, self.standby, trust, policy, backoff, self._reconnect_to, journal
+            self._rotation, self.standby, policy, backoff, self._reconnect_to, journal
         )
         self.conversation.no_leader = self._leader_search.no_leader_error
         self.conversation.give_up = self._leader_search.give_up_error
@@ -172,7 +172,11 @@ class ClusterConnection(LoopBound):
         future: asyncio.Future[T] = self.create_future()
         answer, sink = body.decode_answer, UncancellableSink(future)
         self.submit(PendingCall(body, answer, body.is_change, sink, None, limit))
+        self.measure(body, future)
         return future
+
+    def measure(self, body: BaseRequest[Any], answer: asyncio.Future[Any]) -> None:
+        """Record an awaited operation, if the client has telemetry."""
 
     def submit(self, call: PendingCall) -> None:
         """Send a prepared call."""
@@ -181,9 +185,13 @@ class ClusterConnection(LoopBound):
         here.wake()
 
     def send_and_forget(self, body: BaseRequest[Any], limit: float | None = None) -> None:
-        """Send a request, and discard its answer."""
+        """Send a request, and discard its answer; a release needs `release_in_background`."""
+        self.send_if_open(body, NOBODY, limit)
+
+    def send_if_open(self, body: BaseRequest[Any], sink: Sink, limit: float | None) -> None:
+        """Send a request, unless the client is closed or was never started."""
         if self._loop is not None and not self.closed:
-            self.conversation.submit(call_for(body, NOBODY, limit))
+            self.conversation.submit(call_for(body, sink, limit))
             self.wake()
 
     def open(self, stream: ClientStream[Any], limit: float | None = None) -> None:
@@ -361,9 +369,11 @@ class ClusterConnection(LoopBound):
         if self._leader_search.since:  # The leader search is already looking for one.
             return
         is_stuck = self.conversation.stuck(at) or self.renewals.is_failing
+        # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
+        is_at_risk = self.renewals.is_failing and at >= self.renewals.failover_at()
         if is_stuck and self.conversation.is_forgotten:
             self._reconnect_to(self.endpoint)
-        elif is_stuck and len(self._rotation.all) > 1:
+        elif is_at_risk or (is_stuck and len(self._rotation.all) > 1):
             self.abort(ConnectionLost(f"{self.endpoint.url} cannot reach the rest of the cluster"))
 
     # ------------------------------------------------------------- connections
@@ -463,7 +473,7 @@ class ClusterConnection(LoopBound):
                     await asyncio.sleep(self.policy.pause(1, random.random))
             else:
                 if self.standby.endpoint is None:
-                    self._rotation.advance()
+                    self._rotation.fail_over()
                 else:
                     self._rotation.choose(self.standby.endpoint)
                 rounds = 1
@@ -501,7 +511,8 @@ class ClusterConnection(LoopBound):
         self._outage.end(self.endpoint.url, at)
         self.hello = result
         self._request_bytes_max = result.max_request_bytes
-        self._rotation.learn(result.endpoints)
+        self._rotation.note_greeting(result.endpoints)
+        self.heartbeat.is_indirect = self._rotation.is_indirect(self.endpoint)
         self.standby.resume(result)
         self.renewals.resume(at)
         self.heartbeat.heard(at)

@@ -14,13 +14,15 @@ from ..protocol.urls import mask_url
 from .calls import Sink
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from .._base.arguments import Duration
     from ..protocol.cluster import ClusterMembersResult
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:2379"
 DEFAULT_PORT = 2379
+BALANCER_ATTEMPTS_MAX = 4
+"""The open attempts at an endpoint that may lead to several members; any other gets one."""
 _SECURE = {"http": False, "ws": False, "https": True, "wss": True}
 
 
@@ -84,6 +86,8 @@ class Rotation:
         self.given = list(given)
         self._learned: list[Endpoint] = []
         self._index = 0
+        self._is_direct: dict[Endpoint, bool] = {}
+        """Whether a given endpoint is its member's own URL, once a greeting has shown that."""
 
     @property
     def all(self) -> list[Endpoint]:
@@ -98,6 +102,35 @@ class Rotation:
     def advance(self) -> None:
         """Move to the next endpoint."""
         self._index = (self._index + 1) % len(self.all)
+
+    def fail_over(self) -> None:
+        """Choose the first endpoint to try after the current one's connection has failed."""
+        current = self.current()
+        if self.is_indirect(current):  # The members' own URLs may be unreachable from here.
+            self._index = (self.given.index(current) + 1) % len(self.given)
+        else:
+            self.advance()
+
+    def note_greeting(self, urls: Sequence[str]) -> None:
+        """Learn from the URLs in the current endpoint's greeting, whose first is its member's."""
+        self.learn(urls)
+        current = self.current()
+        # A single URL belongs either to a single member, or to a balancer that all advertise.
+        if current in self.given and len(urls) > 1:
+            self._is_direct[current] = current.url == urls[0]
+
+    def is_indirect(self, endpoint: Endpoint) -> bool:
+        """Whether an endpoint has led to a member with another URL, as a load balancer does."""
+        return self._is_direct.get(endpoint) is False
+
+    def possible_balancers(self) -> list[Endpoint]:
+        """Return the given endpoints that are not known to be a member's own URL."""
+        return [endpoint for endpoint in self.given if not self._is_direct.get(endpoint)]
+
+    def attempts_max(self, endpoint: Endpoint) -> int:
+        """Return how many attempts may be open: a balancer can pass one to a frozen member."""
+        may_balance = self.given == [endpoint] or self.is_indirect(endpoint)
+        return BALANCER_ATTEMPTS_MAX if may_balance else 1
 
     def choose(self, endpoint: Endpoint) -> None:
         """Make an endpoint the current one."""

@@ -57,6 +57,7 @@ class Heartbeat:
     Attributes:
         pollers: The pollers; after adding one, make sure that the connection's timer is set.
         heard_at: When the member sent its last frame.
+        is_indirect: Whether the connection seems to lead through a load balancer.
     """
 
     def __init__(
@@ -64,9 +65,11 @@ class Heartbeat:
     ) -> None:
         self.pollers: list[Poller] = []
         self.heard_at = 0.0
+        self.is_indirect = False
         self._conversation = conversation
         self._renewals = renewals
         self._now = now
+        self._last_renewal: RenewalSink | None = None
         self._asked_at = 0.0
         """When the first heartbeat since the member's last frame was sent; 0 if none was."""
         self._leave_at = 0.0
@@ -84,6 +87,9 @@ class Heartbeat:
         is_watching = self._is_watching()
         if not is_watching:
             self._asked_at = self._leave_at = 0.0
+        elif self._last_renewal is not None and self._last_renewal.is_pending:
+            # The member's last frame was not the answer, so its silence is suspect at once.
+            self._asked_at = self._asked_at or self.heard_at
         is_quiet = is_watching and not self._asked_at and soon >= self.heard_at + quiet
         if conversation.greeted:  # The renewal goes first, so that the polls share its answer.
             self._renew(at, quiet if pollers or is_quiet else 0.0)
@@ -135,6 +141,8 @@ class Heartbeat:
         return ping_at, ping_at - suspect_at
 
     def _ping(self, at: float, patience: float) -> None:
+        if self.is_indirect:  # The balancer may choose this member again, which takes time.
+            patience = min(patience, max(self._renewals.failover_at() - at, patience / 2))
         self._asked_at, self._leave_at = self._asked_at or at, at + patience
         ping = PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, 2 * patience)
         self._conversation.submit(ping)
@@ -148,3 +156,4 @@ class Heartbeat:
             limit = (renewals.shortest_ttl() or 0.0) / 2
             sink.call = PendingCall(body, body.decode_answer, BEAT, sink, None, limit)
             self._conversation.submit(sink.call)
+            self._last_renewal = sink

@@ -1,7 +1,9 @@
 """Find a member that has a leader, while the current one has none.
 
 A member without a leader still answers `serializable` reads, so the client stays with it. Meanwhile
-it polls the other endpoints, and moves to the first that has a leader.
+it asks every endpoint for a standby, which only a member with a leader grants, and continues on the
+first such connection. Behind a load balancer, the current URL may lead to another member, and one
+connection says nothing about the next.
 """
 
 from __future__ import annotations
@@ -12,9 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from ..errors import NoLeader
-from ..reaching import connect
-from .connect_timeouts import ATTEMPT_SECONDS_MAX
+from ..errors import CoordinatorError, Exhausted, NoLeader, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,10 +22,9 @@ if TYPE_CHECKING:
     from .endpoints import Endpoint, RetryPolicy, Rotation
     from .events import Journal
     from .standby import Standby
-    from .tls import Trust
 
 ANSWER_SECONDS_MAX = 1.0
-"""How long a round waits for the endpoints' answers; a later answer counts in the next round."""
+"""How long a round waits for the endpoints' answers; a later answer still counts."""
 
 PATIENCE_SECONDS = 5.0
 """How long a cluster may lack a leader before the calls of new clients fail at once."""
@@ -35,7 +34,7 @@ STANDBY_ONLY_SECONDS = 2.0
 """How long a client with a standby asks only that; a fleet's handshakes would delay an election."""
 NO_LEADER = "has no leader"
 _SILENT = "does not answer"
-_READY_REQUEST = b"GET /readyz HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
+_DECLINED = "declines a standby connection"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +56,6 @@ class LeaderSearch:
     Args:
         rotation: The endpoints.
         standby: The client's second connection.
-        trust: The TLS settings.
         policy: Its ``patience`` decides when calls fail early.
         pause: Returns the seconds to wait after a round.
         go_to: Connects to another endpoint.
@@ -72,7 +70,6 @@ class LeaderSearch:
         self,
         rotation: Rotation,
         standby: Standby,
-        trust: Trust,
         policy: RetryPolicy,
         pause: Callable[[int], float],
         go_to: Callable[[Endpoint], None],
@@ -81,16 +78,15 @@ class LeaderSearch:
         self.since = 0.0
         self._rotation = rotation
         self._standby = standby
-        self._trust = trust
         self._policy = policy
         self._pause = pause
         self._go_to = go_to
         self._journal = journal
-        self._others: dict[str, str] = {}
+        self._answers: dict[str, str] = {}
         self.rounds = 0
         self._has_seen_leader = False
         self._task: asyncio.Task[None] | None = None
-        self._probes: dict[Endpoint, asyncio.Task[str]] = {}
+        self._probes: dict[asyncio.Task[None], Endpoint] = {}
 
     def begin(self, leaderless_ms: int, at: float) -> None:
         """Record that the current member has no leader, and start the search."""
@@ -102,11 +98,14 @@ class LeaderSearch:
     def pause(self) -> None:
         """Stop searching: the connection is gone, and every endpoint will be tried anyway."""
         self.since = 0.0
+        self._cancel_tasks()
+
+    def _cancel_tasks(self) -> None:
         if self._task is not None:
             self._task.cancel()
             self._task = None
         while self._probes:
-            self._probes.popitem()[1].cancel()
+            self._probes.popitem()[0].cancel()
 
     def end(self) -> None:
         """Stop searching: the current member has a leader."""
@@ -120,14 +119,19 @@ class LeaderSearch:
                 endpoint=url,
             )
         self.rounds = 0
-        self._others = {}
+        self._answers = {}
 
     def state(self, at: float) -> Leaderless | None:
         """Return the state of the search; None if there is a leader."""
         if not self.since:
             return None
-        members = {self._rotation.current().url: NO_LEADER, **self._others}
-        return Leaderless(max(0.0, at - self.since), members)
+        return Leaderless(max(0.0, at - self.since), self._members())
+
+    def _members(self) -> dict[str, str]:
+        """Return each endpoint's last answer, starting with that of the current connection."""
+        current = self._rotation.current().url
+        others = {url: answer for url, answer in self._answers.items() if url != current}
+        return {current: NO_LEADER, **others}
 
     def give_up_error(self, at: float) -> NoLeader | None:
         """Return the error for calls that should stop waiting; None while they should wait."""
@@ -151,26 +155,16 @@ class LeaderSearch:
         )
 
     async def _search(self, delay: float) -> None:
-        """Ask the other endpoints, round after round, until one has a leader."""
+        """Ask the endpoints, round after round, until one has a leader."""
         await asyncio.sleep(delay)
         if (standby := await self._wait_for_standby()) is not None:
-            self._task = None
-            self._go_to(standby)
+            self._move_to(standby)
             return
         while True:
-            current = self._rotation.current()
-            others = [endpoint for endpoint in self._rotation.all if endpoint.url != current.url]
-            problems = await asyncio.gather(*map(self._ask, others))
-            if "" in problems:  # One of them has a leader.
-                self._task = None
-                self._go_to(others[problems.index("")])
-                return
-            self._others = {
-                endpoint.url: problem for endpoint, problem in zip(others, problems, strict=True)
-            }
+            await self._ask(self._rotation.all)
             self.rounds += 1
             if self.rounds == 1:
-                members = {current.url: NO_LEADER, **self._others}
+                members = self._members()
                 self._journal.report(
                     "leaderless",
                     f"no leader: {_listed(members)}. Watches and writes are paused; reads with "
@@ -178,6 +172,15 @@ class LeaderSearch:
                     members=members,
                 )
             await asyncio.sleep(self._pause(self.rounds))
+            if declined := [e for e in self._rotation.all if self._answers.get(e.url) == _DECLINED]:
+                # Only an ordinary connection can show whether such a member has a leader.
+                self._move_to(declined[self.rounds % len(declined)])
+                return
+
+    def _move_to(self, endpoint: Endpoint) -> None:
+        self._cancel_tasks()
+        self._answers.pop(endpoint.url, None)
+        self._go_to(endpoint)
 
     async def _wait_for_standby(self) -> Endpoint | None:
         """Return the standby's endpoint once it has a leader; None if that takes too long."""
@@ -189,43 +192,38 @@ class LeaderSearch:
                     await asyncio.sleep(ELECTION_SECONDS)
         return None
 
-    async def _ask(self, endpoint: Endpoint) -> str:
-        """Return an endpoint's answer for this round, without a second probe beside a slow one."""
-        if endpoint not in self._probes:
-            self._probes[endpoint] = asyncio.create_task(self._probe(endpoint))
-        probe = self._probes[endpoint]
-        await asyncio.wait([probe], timeout=ANSWER_SECONDS_MAX)
-        if not probe.done():
-            return _SILENT
-        self._probes.pop(endpoint, None)
-        return probe.result()
+    async def _ask(self, endpoints: list[Endpoint]) -> None:
+        """Probe each endpoint within its limit of open attempts, and wait briefly for answers."""
+        self._probes = {probe: target for probe, target in self._probes.items() if not probe.done()}
+        self._answers = {one.url: self._answers.get(one.url, _SILENT) for one in endpoints}
+        unanswered = list(self._probes.values())
+        started = {
+            asyncio.create_task(self._probe(endpoint)): endpoint
+            for endpoint in endpoints
+            if unanswered.count(endpoint) < self._rotation.attempts_max(endpoint)
+        }
+        self._probes.update(started)
+        if started:
+            await asyncio.wait(started, timeout=ANSWER_SECONDS_MAX)
 
-    async def _probe(self, endpoint: Endpoint) -> str:
-        """Ask an endpoint whether it has a leader; return what is wrong, or an empty string."""
-        writer: asyncio.StreamWriter | None = None
+    async def _probe(self, endpoint: Endpoint) -> None:
+        """Move to an endpoint if it leads to a member with a leader; else record what is wrong."""
         try:
-            async with asyncio.timeout(ANSWER_SECONDS_MAX):
-                context = self._trust.context(endpoint)
-                connection = await connect(endpoint.host, endpoint.port)
-            async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
-                reader, writer = await asyncio.open_connection(
-                    sock=connection,
-                    ssl=context,
-                    server_hostname=self._trust.name(endpoint) if context else None,
-                )
-                writer.write(_READY_REQUEST % endpoint.authority.encode())
-                status = (await reader.readline()).split()
+            if await self._standby.open_at(endpoint, is_urgent=True):
+                self._move_to(endpoint)
+                return
+            answer = NO_LEADER  # The current member announces a leader on the open connection.
+        except NoLeader:
+            answer = NO_LEADER
+        except (Exhausted, PermissionDenied, Unauthenticated):
+            answer = _DECLINED
         except TimeoutError:
-            return _SILENT
+            answer = _SILENT
         except ConnectionRefusedError:
-            return "refuses connections"
-        except (OSError, ValueError) as error:
-            return f"does not answer ({error})"
-        finally:
-            if writer is not None:
-                with contextlib.suppress(OSError):
-                    writer.transport.abort()
-        return "" if status[1:2] == [b"200"] else NO_LEADER
+            answer = "refuses connections"
+        except (OSError, ValueError, CoordinatorError) as error:
+            answer = f"{_SILENT} ({error})"
+        self._answers[endpoint.url] = answer
 
 
 def _listed(members: Mapping[str, str]) -> str:

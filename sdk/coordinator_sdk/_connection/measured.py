@@ -42,12 +42,8 @@ class MeasuredConnection(ClusterConnection):
         answer.add_done_callback(partial(_answered, ends))
         return answer
 
-    def call_uncancellable(
-        self, body: BaseRequest[T], limit: float | None = None
-    ) -> asyncio.Future[T]:
-        answer = super().call_uncancellable(body, limit)
+    def measure(self, body: BaseRequest[Any], answer: asyncio.Future[Any]) -> None:
         answer.add_done_callback(partial(_answered, self._begin_operation(body)))
-        return answer
 
     def open(self, stream: ClientStream[Any], limit: float | None = None) -> None:
         if stream.awaited is not None:

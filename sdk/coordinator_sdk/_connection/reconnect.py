@@ -39,8 +39,6 @@ if TYPE_CHECKING:
 
 PATIENCE_SECONDS_MIN: Final = 0.5
 """Lower bound when a session that expires soon makes the client try the next endpoint earlier."""
-BALANCER_ATTEMPTS_MAX: Final = 4
-"""The open attempts at an endpoint that may lead to several members; any other gets one."""
 REPLACED_SECONDS: Final = 30.0
 """How long a cluster must be unreachable before another one at a given endpoint replaces it."""
 
@@ -92,6 +90,8 @@ class Connector:
         self._outage = outage
         self._connect_timeout = connect_timeout
         self._attempts: dict[asyncio.Task[None], Endpoint] = {}
+        self._started_at: dict[Endpoint, float] = {}
+        """When the latest attempt at each endpoint began."""
         self._refusals: dict[Endpoint, CoordinatorError] = {}
         """The permanent refusals of this round."""
         self._reached_at = 0.0
@@ -134,28 +134,47 @@ class Connector:
             self.end_attempts()
         return winner.result()
 
-    async def try_endpoint(self, endpoint: Endpoint, winner: asyncio.Future[WebSocket]) -> None:
-        """Start an attempt within the limit; return once it fails or stalls, or any succeeds."""
+    async def _retry_balancer(self, winner: asyncio.Future[WebSocket]) -> None:
+        """Start an attempt at a given endpoint, because a firewall may hide the learned ones."""
+        balancers = self._rotation.possible_balancers()
+        if candidates := [endpoint for endpoint in balancers if endpoint not in self._refusals]:
+            least_recent = min(candidates, key=lambda one: self._started_at.get(one, 0.0))
+            await self._start(least_recent, winner)
+
+    async def _start(
+        self, endpoint: Endpoint, winner: asyncio.Future[WebSocket]
+    ) -> asyncio.Task[None] | None:
+        """Start an attempt within the limit; return the endpoint's latest one, if it has any."""
         for ended in [attempt for attempt in self._attempts if attempt.done()]:
             del self._attempts[ended]
             ended.result()  # Raises an error that no attempt expects.
-        attempts = [attempt for attempt, target in self._attempts.items() if target == endpoint]
-        if len(attempts) >= self._attempts_max(endpoint):
-            attempt = attempts[-1]
-        else:
-            try:
-                self._connection.trust.context(endpoint)
-                proof = await self._connection.prover.proof(now())
-            except _FAILURES as error:
-                if not winner.done():
-                    self._record_failure(endpoint, error)
-                return
-            if winner.done():
-                return
-            attempt = asyncio.create_task(self._attempt(endpoint, proof, winner))
-            self._attempts[attempt] = endpoint
-        longest = 2 * self._connection.renewals.longest_pause(now())
-        patience = min(self._share_of_timeout(), max(longest, PATIENCE_SECONDS_MIN))
+        if attempts := [one for one, target in self._attempts.items() if target == endpoint]:
+            age = now() - self._started_at[endpoint]
+            is_recent = age + _INSTANT_SECONDS < self._patience(endpoint)
+            if is_recent or len(attempts) >= self._rotation.attempts_max(endpoint):
+                return attempts[-1]
+        try:
+            self._connection.trust.context(endpoint)
+            proof = await self._connection.prover.proof(now())
+        except _FAILURES as error:
+            if not winner.done():
+                self._record_failure(endpoint, error)
+            return None
+        if winner.done():
+            return None
+        attempt = asyncio.create_task(self._attempt(endpoint, proof, winner))
+        self._attempts[attempt] = endpoint
+        self._started_at[endpoint] = now()
+        return attempt
+
+    async def try_endpoint(self, endpoint: Endpoint, winner: asyncio.Future[WebSocket]) -> None:
+        """Start an attempt within the limit; return once it fails or stalls, or any succeeds."""
+        if endpoint not in self._rotation.given:
+            await self._retry_balancer(winner)
+        attempt = await self._start(endpoint, winner)
+        if attempt is None:
+            return
+        patience = self._patience(endpoint)
         outcomes: list[asyncio.Future[Any]] = [attempt, winner]
         left = patience
         while left > _INSTANT_SECONDS:
@@ -171,15 +190,15 @@ class Connector:
             left = max(steps, default=float("-inf")) + patience - now()
         self._record_failure(endpoint, _silence(endpoint, patience))
 
-    def _attempts_max(self, endpoint: Endpoint) -> int:
-        # A sole endpoint may be a load balancer that has passed the attempt to a frozen member.
-        # A session would expire before that attempt times out.
-        may_balance = self._rotation.given == [endpoint]
-        return BALANCER_ATTEMPTS_MAX if may_balance and self._connection.renewals else 1
+    def _patience(self, endpoint: Endpoint) -> float:
+        """Return how long an attempt may stall before the next one starts beside it."""
+        attempts = max(len(self._rotation.all), self._rotation.attempts_max(endpoint))
+        longest = 2 * self._connection.renewals.longest_pause(now())
+        return min(self._share_of_timeout(attempts), max(longest, PATIENCE_SECONDS_MIN))
 
-    def _share_of_timeout(self) -> float:
-        """Return one endpoint's share of the connect timeout; each gets at least a second."""
-        return max(self._connect_timeout / len(self._rotation.all), min(1.0, self._connect_timeout))
+    def _share_of_timeout(self, attempts: int) -> float:
+        """Return one attempt's share of the connect timeout; each gets at least a second."""
+        return max(self._connect_timeout / attempts, min(1.0, self._connect_timeout))
 
     async def _attempt(
         self, endpoint: Endpoint, proof: Proof | None, winner: asyncio.Future[WebSocket]
@@ -188,7 +207,8 @@ class Connector:
         trust, standby = self._connection.trust, self._connection.standby.promote(endpoint)
         socket = standby or self._connection.new_socket(endpoint)
         self.sockets.add(socket)
-        began, share = now(), self._share_of_timeout()
+        began = now()
+        share = self._share_of_timeout(len(self._rotation.all))
         seconds = max(share, ATTEMPT_SECONDS_MAX)
         try:
             if standby is None:
@@ -222,6 +242,7 @@ class Connector:
             if attempt is not asyncio.current_task(attempt.get_loop()):
                 attempt.cancel()
         self._attempts.clear()
+        self._started_at.clear()
 
     def _record_failure(self, endpoint: Endpoint, failure: Exception) -> None:
         error, is_refusal = explain_tls_error(failure, endpoint)

@@ -21,6 +21,8 @@ RETRY_SECONDS_MAX = 0.5
 ATTEMPTS_BEFORE_EXPIRY = 8
 """Pauses between connection attempts are short enough for this many to fit before a lease ends."""
 PAUSE_SECONDS_MIN = 0.05
+FAILOVER_SHARE = 0.4
+"""The part of a TTL that is reserved for finding another member through a load balancer."""
 
 
 def margin(ttl: float) -> float:
@@ -232,6 +234,11 @@ class LeaseRenewals:
         return min(
             migrating_pause, max((ends_at - now) / ATTEMPTS_BEFORE_EXPIRY, PAUSE_SECONDS_MIN)
         )
+
+    def failover_at(self) -> float:
+        """Return when the first lease has only the time left that is reserved for a failover."""
+        moments = (one.deadline - FAILOVER_SHARE * one.ttl for one in self.by_lease.values())
+        return min(moments, default=float("inf"))
 
     def shortest_ttl(self) -> float | None:
         """The shortest TTL under renewal, in seconds."""

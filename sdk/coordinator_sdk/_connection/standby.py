@@ -15,7 +15,7 @@ import contextlib
 import random
 from typing import TYPE_CHECKING, Any, Final, Literal, Protocol
 
-from ..errors import ConnectionLost, CoordinatorError
+from ..errors import ConnectionLost, CoordinatorError, error_from_wire
 from ..protocol.auth import Reauthenticate
 from ..protocol.cluster import STANDBY, Hello, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
@@ -69,10 +69,16 @@ class Connection(Protocol):
 
 
 class _StandbySocket:
-    """A socket whose frames bypass the conversation until it is promoted."""
+    """A socket whose frames bypass the conversation until it is promoted.
+
+    Attributes:
+        socket: The socket.
+        failure: Why the last unsuccessful greeting failed.
+    """
 
     def __init__(self, connection: Connection, endpoint: Endpoint) -> None:
         self.socket = connection.new_socket(endpoint)
+        self.failure: CoordinatorError = ConnectionLost("the member closed the connection")
         self._connection = connection
         self._on_message, self.socket.on_message = self.socket.on_message, self._receive
         self._answer: asyncio.Future[HelloResult | None] | None = None
@@ -103,6 +109,7 @@ class _StandbySocket:
                 if isinstance(item, Result) and item.id == _HELLO_ID:
                     answer.set_result(Hello.decode_answer(item.result))
                 elif isinstance(item, Failure) and item.id == _HELLO_ID:
+                    self.failure = error_from_wire(item.code, item.message, item.details)
                     answer.set_result(None)
         except DECODE_ERRORS as error:
             raise ConnectionLost(f"the server sent invalid data: {error}") from None
@@ -133,7 +140,7 @@ class Standby:
         self._has_waited = False
         """Whether the client has run long enough for its first standby."""
         self._ready: _StandbySocket | None = None
-        self._opening: _StandbySocket | None = None
+        self._opening: set[_StandbySocket] = set()
         self._task: asyncio.Task[None] | None = None
         rotation.choose(self._ranking()[0])
 
@@ -167,7 +174,7 @@ class Standby:
 
     def sockets(self) -> list[WebSocket]:
         """Return the open sockets."""
-        return [one.socket for one in (self._ready, self._opening) if one is not None]
+        return [one.socket for one in (self._ready, *self._opening) if one is not None]
 
     def close(self) -> None:
         """Close the standby, if there is one."""
@@ -188,7 +195,7 @@ class Standby:
             # Each pass asks again: members get upgraded, and a load balancer may choose another.
             ranking, unsuitable = self._ranking(), set(own)
             for endpoint in [one for one in ranking if one not in own]:
-                if await self._open(endpoint, greeting.member, unsuitable):
+                if await self._open(endpoint, unsuitable):
                     if endpoint in self._homes() and endpoint in ranking[: ranking.index(current)]:
                         await self._move_when_quiet(endpoint)
                     break
@@ -210,36 +217,53 @@ class Standby:
         others = [endpoint for endpoint in self._rotation.all if endpoint not in first]
         return first + _shuffled(others, self._seed)
 
-    async def _open(self, endpoint: Endpoint, member: int, unsuitable: set[Endpoint]) -> bool:
+    async def _open(self, endpoint: Endpoint, unsuitable: set[Endpoint]) -> bool:
         """Open the standby at an endpoint, or confirm it there; return whether that worked.
 
         Args:
             endpoint: The endpoint.
-            member: The id of the current member.
-            unsuitable: Gets the endpoint if it leads to that member, or to one without standbys.
+            unsuitable: Gets the endpoint if its member is the current one, or has no standbys.
         """
         if self._ready is not None and endpoint == self.endpoint:
             return await self._confirm(self._ready)
-        new = self._opening = _StandbySocket(self._connection, endpoint)
-        trust, limit = self._connection.trust, handshake_limit(endpoint, is_standby=True)
+        try:
+            await self.open_at(endpoint, is_urgent=False)
+        except (OSError, ValueError, CoordinatorError):
+            return False  # The client works without a standby, and reports real attempts' errors.
+        if endpoint != self.endpoint:
+            unsuitable.add(endpoint)
+        return endpoint == self.endpoint
+
+    async def open_at(self, endpoint: Endpoint, *, is_urgent: bool) -> bool:
+        """Connect to an endpoint; return whether that reached a member other than the current one.
+
+        If so, the connection becomes the standby, provided that the member supports standbys.
+
+        Raises:
+            CoordinatorError: The member declined; `NoLeader` if it has no leader.
+            OSError: The endpoint did not answer.
+        """
+        new = _StandbySocket(self._connection, endpoint)
+        self._opening.add(new)
+        trust = self._connection.trust
+        limit = handshake_limit(endpoint, is_standby=not is_urgent)
         try:
             async with asyncio.timeout(ATTEMPT_SECONDS_MAX) as timeout, limit:
                 # Otherwise, a handshake that has waited long would be abandoned halfway.
                 timeout.reschedule(asyncio.get_running_loop().time() + ATTEMPT_SECONDS_MAX)
                 await new.socket.dial(trust.context(endpoint), trust.name(endpoint), TCP_SECONDS)
                 result = await new.greet()
-            if result is not None and (result.member == member or STANDBY not in result.features):
-                unsuitable.add(endpoint)
-            elif result is not None:
+            if result is None:
+                raise new.failure
+            is_other = result.member != self._connection.conversation.header.member
+            if is_other and STANDBY in result.features:
                 self.close()
                 self._ready = new
-        except (OSError, ValueError, CoordinatorError):
-            pass  # The client works without a standby, and reports the errors of real attempts.
+            return is_other
         finally:
-            self._opening = None
+            self._opening.discard(new)
             if self._ready is not new:
                 new.close()
-        return self._ready is new
 
     async def _confirm(self, ready: _StandbySocket) -> bool:
         """Renew the standby's credential; close it if its member is silent or declines."""
@@ -247,7 +271,8 @@ class Standby:
             async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
                 if await ready.greet() is not None:
                     return True
-        self.close()
+        if self._ready is ready:  # The leader search may have replaced it.
+            self.close()
         return False
 
     async def _move_when_quiet(self, endpoint: Endpoint) -> None:

@@ -272,3 +272,16 @@ def test_a_member_that_answers_pings_is_kept_while_a_new_leader_is_elected() -> 
         assert ["Ping"] in world.frames
 
     world.play(scene)
+
+
+def test_a_frame_during_a_renewal_does_not_delay_leaving_a_frozen_member() -> None:
+    world = World()
+
+    async def scene(client: Client) -> None:
+        await client.sessions.open()
+        world.is_leader_frozen = True
+        await seconds_until(lambda: ["Ping"] in world.frames)
+        world.is_frozen = True
+        assert await seconds_until(lambda: not client.connected) < 3.1
+
+    world.play(scene)

@@ -11,7 +11,8 @@ import pytest
 
 from coordinator_sdk import Client, ClusterMismatch, ConnectFailed
 from coordinator_sdk._connection.connect_timeouts import ATTEMPT_SECONDS_MAX
-from coordinator_sdk._connection.reconnect import BALANCER_ATTEMPTS_MAX, REPLACED_SECONDS
+from coordinator_sdk._connection.endpoints import BALANCER_ATTEMPTS_MAX
+from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
 from tests.releases.released import ROOT, unpack
 from tests.sdk.connection.slow_members import CLIENTS, Member, fleet_loses_its_member, play
 from tests.sdk.model import Cluster
@@ -82,7 +83,7 @@ def test_an_attempt_that_never_ends_is_replaced() -> None:
         members[0].is_frozen = True
         async with Client(members[0].url, connect_timeout=0, timeout=None) as client:
             await asyncio.sleep(ATTEMPT_SECONDS_MAX - 1)
-            assert members[0].handshakes == 1
+            assert members[0].handshakes == BALANCER_ATTEMPTS_MAX
             members[0].is_frozen = False
             await client.kv.put("a", "1")
 
