@@ -14,6 +14,7 @@ from ._connection.events import describe_also_lost
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
 from ._parts.pages import fetch_all_pages
+from ._parts.release_retry import is_transient, release_in_background
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 
@@ -120,9 +121,14 @@ class Session:
         self.is_ended = self._is_closed = True
         self._link.renewals.remove(self.id)
         answer = self._link.call_uncancellable(SessionClose(self.id), LEAVE_SECONDS)
+        answer.add_done_callback(self._close_again_if_unconfirmed)
         self._renewal.lose("the session was closed")
         with contextlib.suppress(SessionNotFound):
             await answer
+
+    def _close_again_if_unconfirmed(self, answer: asyncio.Future[Any]) -> None:
+        if answer.cancelled() or ((error := answer.exception()) and is_transient(error)):
+            release_in_background(self._link, SessionClose(self.id))
 
     def _close_in_background(self) -> None:
         """Like `close`, without waiting for the answer."""
@@ -199,7 +205,7 @@ class Session:
         """
         if all(move.done() for move in self._moving):
             self._link.renewals.migrating_ttls.pop(self.id, None)
-            self._link.send_and_forget(SessionClose(self.id))
+            release_in_background(self._link, SessionClose(self.id))
 
     async def __aenter__(self) -> Session:
         return self

@@ -19,7 +19,7 @@ from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
-from .._parts.release_retry import ReleaseRetry, send_release
+from .._parts.release_retry import release_in_background, send_release
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
 from ..errors import (
     AcquireTimeout,
@@ -264,7 +264,7 @@ class Grant(Held, WarnsIfUnused):
             if not session.alive:
                 self._stop_following(session)
                 if ticket.state == GRANTED:
-                    self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
+                    release_in_background(self._link, self._make_cancel())
                 raise SessionLost(f"the session was lost: {session.reason}")
             if ticket.state != GRANTED:
                 raise self._timeout_error(timeout, ticket.reason)
@@ -308,7 +308,7 @@ class Grant(Held, WarnsIfUnused):
         """Give the grant up to the next waiter if the health check fails; ``reason`` says why."""
         if reason and self._state == HELD:
             self._lose(f"its health check failed: {reason}")
-            self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
+            release_in_background(self._link, self._make_cancel())
 
     def _held_by(self, caller: object) -> list[Grant]:
         """Return the grants that cannot be released while this caller waits."""
@@ -427,7 +427,7 @@ class Grant(Held, WarnsIfUnused):
             may_exist = stream.has_ticket or not isinstance(error, NotApplied)
             if may_exist and not self._link.closed:
                 # Retry without limit, or the cluster would grant a ticket that nobody awaits.
-                self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
+                release_in_background(self._link, self._make_cancel())
             raise
         if ticket.state != GRANTED:
             self._stop_following(session)
@@ -490,7 +490,8 @@ class Grant(Held, WarnsIfUnused):
             return
         session = self._session
         if self._state == HELD and session is not None and not session.is_ended:
-            self._link.send_and_forget(self._make_release(session))  # before the session ends
+            # The cluster may still have the session.
+            release_in_background(self._link, self._make_release(session))
         self._lose(f"its session was lost: {reason}")
 
     def _follow_grant(self) -> None:
@@ -545,7 +546,7 @@ class Grant(Held, WarnsIfUnused):
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
         self._stop_following(session)
         if not wait and self._given_owner is None and not self._is_token_in_doubt:
-            ReleaseRetry(self._link, self._make_release(session), lambda: session.alive).send()
+            release_in_background(self._link, self._make_release(session), lambda: session.alive)
             self._state, self._token = FREE, 0
             # Use a new owner next time: the old one may still hold the grant for a moment.
             self._serial = next(_serial)
@@ -575,8 +576,9 @@ class Grant(Held, WarnsIfUnused):
         """
         if not await self._release(wait=wait):
             raise OutcomeUnknown(
-                f"{self._full_name}: no response within {LEAVE_SECONDS:g} s; it will be released "
-                "as soon as the cluster is reachable, or when its session expires",
+                f"{self._full_name}: no confirmation within {LEAVE_SECONDS:g} s; it will be "
+                "released as soon as the cluster is reachable and accepts writes, or when its "
+                "session expires",
                 name=self.name,
             )
 

@@ -1,29 +1,36 @@
-"""Send a release, and keep retrying in the background while the cluster is unreachable."""
+"""Send a release, and keep retrying while the cluster is unreachable or refuses it temporarily.
+
+Cancellations and deregistrations are releases too. Their session keeps being renewed, so nothing
+else would free what they name.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from .._connection.calls import LEAVE_SECONDS, Sink, call_for
-from ..errors import ClientClosed, CoordinatorError, OutcomeUnknown
+from .._connection.calls import LEAVE_SECONDS, Sink
+from .._connection.clock import now
+from ..errors import ClientClosed, CoordinatorError, Exhausted, OutcomeUnknown
+from .backoff import Backoff
 from .timeouts import NO_TIMEOUT
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Callable
 
     from .._connection.connection import ClusterConnection
-    from ..protocol.requests import ChangeRequest
+    from ..protocol.requests import BaseRequest
 
 RETRY_SECONDS = 0.5
+"""The longest pause between attempts while a caller waits."""
 
 
 async def send_release(
-    link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
+    link: ClusterConnection, request: BaseRequest[Any], is_wanted: Callable[[], bool]
 ) -> bool:
-    """Send a release, and wait briefly for its answer.
+    """Send a release, and wait up to `LEAVE_SECONDS` for its confirmation.
 
-    Without an answer within `LEAVE_SECONDS`, the request is retried in the background until it is
-    answered or ``is_wanted`` returns False.
+    After that time, or if the caller is cancelled, it continues like `release_in_background`.
 
     Returns:
         Whether the cluster confirmed it.
@@ -32,34 +39,78 @@ async def send_release(
         CoordinatorError: The cluster refused it, and a retry would not help.
     """
     try:
-        await link.call_uncancellable(request, LEAVE_SECONDS)
+        link = link.here()
+        answer: asyncio.Future[Any] = link.create_future()
+        link.measure(request, answer)
+        link.send_if_open(request, _Release(link, request, is_wanted, answer), LEAVE_SECONDS)
+        await answer
     except CoordinatorError as error:
-        if not _is_transient(error):
+        # A client that belongs to another event loop has sent nothing, and will not retry.
+        if not is_transient(error) or (isinstance(error, ClientClosed) and not link.closed):
             raise
-        ReleaseRetry(link, request, is_wanted).send()
         return False
     return True
 
 
-def _is_transient(error: BaseException) -> bool:
-    if isinstance(error, OutcomeUnknown | ClientClosed):
+def release_in_background(
+    link: ClusterConnection,
+    request: BaseRequest[Any],
+    is_wanted: Callable[[], bool] = lambda: True,
+) -> None:
+    """Send a release, and retry until it has a final answer or ``is_wanted`` returns False."""
+    link.send_if_open(request, _Release(link, request, is_wanted, None), NO_TIMEOUT)
+
+
+def is_transient(error: BaseException) -> bool:
+    """Whether a release that failed with this error may succeed later."""
+    if isinstance(error, OutcomeUnknown | ClientClosed | Exhausted):
         return True
     return isinstance(error, CoordinatorError) and error.retryable
 
 
-class ReleaseRetry(Sink):
-    """Resends a release until it is answered or no longer wanted."""
+class _Release(Sink):
+    """Resends a release after each transient error, and notifies a caller who waits for it."""
 
     def __init__(
-        self, link: ClusterConnection, request: ChangeRequest[Any], is_wanted: Callable[[], bool]
+        self,
+        link: ClusterConnection,
+        request: BaseRequest[Any],
+        is_wanted: Callable[[], bool],
+        answer: asyncio.Future[Any] | None,
     ) -> None:
-        self._link, self._request, self._is_wanted = link, request, is_wanted
+        self._link = link
+        self._request = request
+        self._is_wanted = is_wanted
+        self._answer = answer
+        self._awaited_until = now() + LEAVE_SECONDS
+        self._backoff = Backoff(link.policy)
 
-    def send(self) -> None:
-        """Send the release, unless it is no longer wanted."""
-        if self._is_wanted() and not self._link.closed:
-            self._link.submit(call_for(self._request, self, NO_TIMEOUT))
+    @property
+    def _waiter(self) -> asyncio.Future[Any] | None:
+        """The caller's future, while the caller waits."""
+        return None if self._answer is None or self._answer.done() else self._answer
+
+    def set_result(self, result: Any, /) -> None:
+        if (waiter := self._waiter) is not None:
+            waiter.set_result(result)
 
     def set_exception(self, exception: BaseException, /) -> None:
-        if _is_transient(exception) and not self._link.closed:
-            self._link.loop.call_later(RETRY_SECONDS, self.send)
+        # After any other error it may have been applied, and a retry's `NotHeld` would mislead.
+        if not isinstance(exception, Exhausted) or now() + RETRY_SECONDS >= self._awaited_until:
+            self._end_wait(exception)
+        if is_transient(exception) and not self._link.closed:
+            pause = self._backoff.next_pause()
+            if self._waiter is not None:
+                pause = min(pause, RETRY_SECONDS)
+            self._link.own_loop.call_later(pause, self._resend, exception)
+
+    def _resend(self, last_error: BaseException) -> None:
+        if self._link.closed or not self._is_wanted():
+            self._end_wait(last_error)
+            return
+        limit = NO_TIMEOUT if self._waiter is None else self._awaited_until - now()
+        self._link.send_if_open(self._request, self, limit)
+
+    def _end_wait(self, error: BaseException) -> None:
+        if (waiter := self._waiter) is not None:
+            waiter.set_exception(error)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from .._base.arguments import Duration, check_timeout
 from .._grants.grants import FREE, HELD, Grant
 from .._parts.callback_stream import CallbackStream
+from .._parts.release_retry import release_in_background
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ..errors import (
     AcquireTimeout,
@@ -211,7 +212,7 @@ class GroupMember(Grant):
         except BaseException as error:
             if self._state == HELD and self._session is not None:
                 self._stop_following(self._session)
-                self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
+                release_in_background(self._link, self._make_cancel())
                 self._state, self._token = FREE, 0
             if isinstance(error, TimeoutError):
                 raise self._incomplete_error(timeout) from None

@@ -20,6 +20,7 @@ from .._grants.cancel_on_loss import Body
 from .._grants.grants import Held
 from .._parts.callback_stream import wait_for_item
 from .._parts.listing import Grants
+from .._parts.release_retry import release_in_background
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from .._workers import sigterm
 from .._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
@@ -199,7 +200,7 @@ class Run(Held):
         """Fail the run while its thread goes on, so that other callers stop waiting."""
         if self._finish_request is None and not self.lost.is_set():
             self._overrun = error
-            self._link.send_and_forget(self._make_finish(b"null", error_text(error)), NO_TIMEOUT)
+            release_in_background(self._link, self._make_finish(b"null", error_text(error)))
             self.session_lost(str(error))
 
     async def _start(self) -> JobInfo:
@@ -379,7 +380,7 @@ class Run(Held):
             abandon = JobAbandon(
                 self._namespace, self.name, self._session.id, self._owner, self._token
             )
-            self._link.send_and_forget(abandon, NO_TIMEOUT)
+            release_in_background(self._link, abandon)
 
     # ------------------------------------------------------------- losing
 

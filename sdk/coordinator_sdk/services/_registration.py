@@ -15,7 +15,6 @@ from .._base.arguments import to_str_dict, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
 from .._parts.backoff import Backoff
-from .._parts.release_retry import send_release
 from ..errors import (
     ClientClosed,
     ClusterMismatch,
@@ -39,7 +38,6 @@ from ..protocol.services import (
     PROBING,
     STATUSES,
     Instance,
-    ServiceDeregister,
     ServiceRegister,
     ServiceRegisterResult,
     ServiceResult,
@@ -51,6 +49,7 @@ from ..protocol.services import (
 )
 from ._before_6 import SingleStatus
 from ._incarnation import listening_sockets
+from ._removal import remove, remove_in_background, superseding_removal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping, Sequence
@@ -454,15 +453,9 @@ class Registration(WarnsIfUnused):
             session.detach(self)
         if not self._sessions_tried or self._link.closed:
             return
-        *former, last = self._removals()
-        for body in former:  # only if it was in the middle of registering again
-            self._link.send_and_forget(body)
-        with contextlib.suppress(NotFound, NotHeld):
-            await send_release(self._link, last, lambda: not self._link.closed)
-
-    def _removals(self) -> list[ServiceDeregister]:
-        """Return a deregistration for each session that the instance may be attached to."""
-        return [ServiceDeregister(*self._instance_key, session) for session in self._sessions_tried]
+        *former, last = self._sessions_tried  # It has several while it is registering again.
+        remove_in_background(self._link, self._instance_key, former)
+        await remove(self._link, self._instance_key, last)
 
     def _set_gone(self, state: str, reason: str) -> None:
         """Notify the program that somebody else has ended the registration."""
@@ -533,7 +526,7 @@ class Registration(WarnsIfUnused):
                 self._body.session = session.id
                 self._sessions_tried[session.id] = None
                 try:
-                    with session._in_use():
+                    with session._in_use(), superseding_removal(self._link, self._instance_key):
                         result = await self._send_register()
                     break
                 except SessionNotFound as error:
@@ -600,8 +593,7 @@ class Registration(WarnsIfUnused):
             except BaseException as error:
                 self._stop_checking()
                 if not isinstance(error, NotApplied):  # The instance may have been registered.
-                    for body in self._removals():
-                        self._link.send_and_forget(body)
+                    remove_in_background(self._link, self._instance_key, self._sessions_tried)
                     self._sessions_tried.clear()
                 raise
             if self._health is not None:
