@@ -24,7 +24,7 @@ from tests.support.production import certificate, client_context
 
 HEALTH_PATHS = {"coordinator": "/readyz", "etcd": "/health"}
 HEALTH_SECONDS = 2.0
-POLL_SECONDS = 0.25
+POLL_SECONDS = 0.5
 HAPROXY = """
 global
     maxconn 200

@@ -7,13 +7,13 @@ works for any system. It asks Linux which process has dialed.
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections import deque
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import cast
+
+from tests.drill.availability.sockets import owner_of
 
 END = b""
 """Stands for the end of a connection, which is delayed like its data."""
@@ -58,20 +58,6 @@ class Network:
             server.close()
         for side in list(self.sides):
             side.close()
-
-    def owner_of(self, source_port: int, target_port: int) -> str | None:
-        """Return the member that has opened a connection; None if it is already closed."""
-        addresses = f":{source_port:04X} 0100007F:{target_port:04X} "
-        _, found, rest = Path("/proc/net/tcp").read_text().partition(addresses)
-        if not found:
-            return None
-        inode = rest.split(maxsplit=7)[6]
-        for name, pid in list(self.pids.items()):
-            for descriptor in Path(f"/proc/{pid}/fd").iterdir():
-                with suppress(OSError):
-                    if os.readlink(descriptor) == f"socket:[{inode}]":
-                        return name
-        return None
 
 
 class Side(asyncio.Protocol):
@@ -120,7 +106,7 @@ class Side(asyncio.Protocol):
         self._timer = None
         if self._transport is None or self.network.isolated in self.members:
             return
-        while self._in_flight and not self._transport.is_closing():
+        while self._in_flight and self in self.network.sides and not self._transport.is_closing():
             due, data = self._in_flight[0]
             lag = time.monotonic() - due
             if lag < 0:
@@ -161,7 +147,7 @@ class AcceptedSide(Side):
 
     async def _dial(self, source_port: int, target_port: int) -> None:
         with suppress(OSError):
-            if source := await asyncio.to_thread(self.network.owner_of, source_port, target_port):
+            if source := owner_of(source_port, target_port, self.network.pids):
                 self.members.add(source)
                 await asyncio.sleep(self.network.round_trip)  # TCP's handshake takes this long.
                 while self.network.isolated in self.members:

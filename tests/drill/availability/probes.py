@@ -92,8 +92,9 @@ def service(probes: Sequence[Probe], start: float, end: float) -> dict[str, floa
 
 async def has_lost_lock(holder: Holder) -> bool:
     """Whether a lock is lost. One that the cluster does not confirm in time counts as lost."""
+    errors: tuple[type[Exception], ...] = (TimeoutError, *holder.errors)
     try:
         async with asyncio.timeout(CONFIRM_SECONDS):
             return not await holder.holds_lock()
-    except (TimeoutError, *holder.errors):
+    except errors:
         return True

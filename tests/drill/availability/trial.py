@@ -86,6 +86,7 @@ async def trial(cluster: Cluster, fault: str, seconds: float) -> list[dict[str, 
         Clients(cluster, "direct", [member.port for member in cluster.members]),
         Clients(cluster, "HAProxy", [cluster.balancer_port]),
     ]
+    await cluster.member_in_role("leader")  # The previous fault may still have effects.
     async with AsyncExitStack() as stack:
         async with asyncio.timeout(START_SECONDS), asyncio.TaskGroup() as starting:
             for clients in routes:
