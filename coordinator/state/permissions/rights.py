@@ -108,6 +108,9 @@ def _reaches(end: bytes | None, key: bytes) -> bool:
 class Rights:
     """What a caller may read, write and do.
 
+    The actions that ``parts`` allow are allowed too. Their indexes are shared and not copied, as
+    thousands of callers may each combine one large role with a role of their own.
+
     Attributes:
         is_root: Whether everything is allowed.
         roles: The roles that these rights come from.
@@ -124,6 +127,7 @@ class Rights:
         *,
         is_root: bool = False,
         roles: Iterable[str] = (),
+        parts: Iterable[Rights] = (),
     ) -> None:
         self.roles = tuple(roles)
         self.is_root = is_root
@@ -137,16 +141,19 @@ class Rights:
         self.writable = KeyIntervals(
             span for access, span in spans if span and access != Access.READ
         )
-        self._domains: dict[str, PatternIndex[PatternIndex[None]]] = {}
-        """The allowed names, by action and namespace."""
+        self._domains: dict[str, list[PatternIndex[PatternIndex[None]]]] = {}
+        """For each action, indexes of the allowed names by namespace."""
         patterns: dict[tuple[str, str], list[str]] = {}
         for each in domains:
             patterns.setdefault((each.action, each.namespace), []).append(each.name)
         for (action, namespace), names in patterns.items():
-            namespaces = self._domains.setdefault(action, PatternIndex())
+            (namespaces,) = self._domains.setdefault(action, [PatternIndex()])
             allowed = namespaces.setdefault(namespace, PatternIndex())
             for name in names:
                 allowed.setdefault(name, None)
+        for part in parts:
+            for action, indexes in part._domains.items():
+                self._domains.setdefault(action, []).extend(indexes)
 
     def __bool__(self) -> bool:
         """Return whether anything is allowed at all."""
@@ -187,8 +194,8 @@ class Rights:
     def _names_for(self, action: str, namespace: str) -> list[PatternIndex[None]]:
         found: list[PatternIndex[None]] = []
         for granted in (action, _wildcard_of(action)):
-            if granted in self._domains:
-                found += self._domains[granted].matching(namespace)
+            for namespaces in self._domains.get(granted, ()):
+                found += namespaces.matching(namespace)
         return found
 
 
@@ -293,27 +300,28 @@ def _key_of(store: AuthStore, scope: str) -> ApiKeyRecord | None:
 
 def _compute_rights(store: AuthStore, actor: str, scope: str) -> Rights:
     """Find a caller's rights by its roles, and cache them."""
-    names = tuple(caller_roles(store, actor, scope))
-    rights = store.rights_by_roles.get(names)
-    if rights is None:
-        rights = _merge_roles(store, names)
+    rights = _rights_of_roles(store, tuple(caller_roles(store, actor, scope)))
     if len(store.rights) >= RIGHTS_MAX:
         store.rights.clear()
     store.rights[actor, scope] = rights
     return rights
 
 
-def _merge_roles(store: AuthStore, names: tuple[str, ...]) -> Rights:
+def _rights_of_roles(store: AuthStore, names: tuple[str, ...]) -> Rights:
     """Merge roles into rights, and cache them for all callers with these roles."""
+    rights = store.rights_by_roles.get(names)
+    if rights is not None:
+        return rights
     roles = [store.roles[name] for name in names if name in store.roles]
+    keys = [permission for role in roles for permission in role.keys]
+    if len(roles) == 1:
+        rights = Rights(keys, roles[0].domains, is_root=ROOT in names, roles=names)
+    else:
+        parts = [_rights_of_roles(store, (role.role,)) for role in roles if role.domains]
+        rights = Rights(keys, is_root=ROOT in names, roles=names, parts=parts)
     if len(store.rights_by_roles) >= RIGHTS_MAX:
         store.rights_by_roles.clear()
-    rights = store.rights_by_roles[names] = Rights(
-        [permission for role in roles for permission in role.keys],
-        [permission for role in roles for permission in role.domains],
-        is_root=ROOT in names,
-        roles=names,
-    )
+    store.rights_by_roles[names] = rights
     return rights
 
 

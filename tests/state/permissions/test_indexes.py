@@ -38,7 +38,8 @@ def reloaded(store: AuthStore) -> AuthStore:
 @given(st.lists(st.tuples(st.sampled_from([READ, "lock:*", "x:*"]), TEXTS, TEXTS)), TEXTS, TEXTS)
 def test_rights_agree_with_trying_every_permission(granted, namespace, name):
     """That includes names that contain a star."""
-    merged = Rights(domains=[DomainPermission(*each) for each in granted])
+    domains = [DomainPermission(*each) for each in granted]
+    merged = Rights(parts=[Rights(domains=domains[:2]), Rights(domains=domains[2:])])
     of_action = [each for each in granted if each[0] != "x:*"]
     names = [pattern for _, where, pattern in of_action if matches(where, namespace)]
     matching = [pattern for pattern in names if matches(pattern, name)]
@@ -78,7 +79,7 @@ def test_certificate_names_follow_their_users():
 
 
 def test_a_check_after_a_new_role_costs_the_same_with_many_rules_and_permissions():
-    """Neither rules nor permissions are scanned, and unchanged roles are not merged again."""
+    """Neither rules nor permissions are scanned, and unchanged roles are not indexed again."""
 
     def cost(count: int) -> int:
         store = AuthStore()
@@ -88,6 +89,7 @@ def test_a_check_after_a_new_role_costs_the_same_with_many_rules_and_permissions
             store.role_grant_domain("0", DomainPermission(READ, "default", name))
         rights(store, "0")
         store.role_add("new")
+        store.role_add_rule("new", "default", "0")
         return steps_of(lambda: rights(store, "0").may(READ, "default", "other"))
 
     assert cost(300) == cost(3)
