@@ -6,7 +6,7 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from coordinator.state.domain import ListableRecords
@@ -15,7 +15,7 @@ from coordinator.state.keyspace.pinned import PinnedSpace
 from coordinator.state.keyspace.ranges import past_steps, pinned_steps, wants_last
 from coordinator.state.keyspace.records import upper_bound
 from coordinator.state.keyspace.selection import wanted
-from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult, SortOrder
+from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
@@ -74,22 +74,10 @@ class NowView:
         """Read the records with start <= key < end; ``limit`` 0 means all."""
         if start >= end:
             return []
-        keyspace = self._keyspace
-        if keyspace.open is None or not keyspace.open.changed:
-            store = keyspace.stores[SYSTEM]
-            if reverse and limit:
-                records = store.last(start, end, limit)
-            else:
-                live = store.live
-                names = islice(store.keys.keys(start, end), limit or None)
-                records = [live[name] for name in names]
-                if reverse:
-                    records.reverse()
-        else:
-            order = SortOrder.DESCEND if reverse else SortOrder.NONE
-            result = keyspace.range(Range(start, end, limit, sort_order=order, space=SYSTEM))
-            assert isinstance(result, RangeResult), "the present needs no values of the past"
-            records = result.kvs
+        space = self._keyspace.published(SYSTEM)
+        limit = limit or space.count(start, end)
+        read = space.last if reverse else space.first
+        records = read(start, end, limit) if limit else []
         self.records_read += len(records)
         return records
 
@@ -114,12 +102,7 @@ class NowView:
         if start >= end:
             return 0
         self.records_read += 1
-        keyspace = self._keyspace
-        if keyspace.open is None or not keyspace.open.changed:
-            return keyspace.stores[SYSTEM].count(start, end)
-        result = keyspace.range(Range(start, end, count_only=True, space=SYSTEM))
-        assert isinstance(result, RangeResult)
-        return result.count
+        return self._keyspace.published(SYSTEM).count(start, end)
 
     def lease_keys(self, lease: int) -> list[bytes]:
         """Return the keys of the records attached to a lease, in order."""

@@ -30,6 +30,10 @@ class CallCounts:
         calls = self._calls.items()
         return sum(count for (called, file), count in calls if called == name and within in file)
 
+    def total(self, within: str) -> int:
+        """Return the number of all calls in the files whose path contains ``within``."""
+        return sum(count for (_, file), count in self._calls.items() if within in file)
+
 
 @contextmanager
 def counted_calls() -> Iterator[CallCounts]:

@@ -49,6 +49,8 @@ from .transaction import Transaction
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
 
+    from .published import PublishedSpace
+
 
 class Keyspace:
     """All keys with their history, and the leases.
@@ -267,6 +269,12 @@ class Keyspace:
             return store.live.get(key)
         replaced = self.open.replaced(space)
         return replaced[key] if key in replaced else store.live.get(key)
+
+    def published(self, space: int) -> Space | PublishedSpace:
+        """The published records of a space, to count or scan before the next change."""
+        if self.open is None or not self.open.changed:
+            return self.stores[space]
+        return self.open.published_space(space)
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
         """The published records of a range, in chunks; none is empty."""

@@ -26,6 +26,7 @@ from coordinator_sdk.protocol.kv import (
 
 from . import execute, refusals
 from .leases import PLAIN, StoredLease
+from .published import PublishedSpace
 from .ranges import CHUNK_KEYS, PendingRange, Steps, current_steps, drain, past_steps
 from .records import (
     DIGEST_MASK,
@@ -42,7 +43,7 @@ from .records import (
 )
 from .removal import remove_keys
 from .space import DIGESTS_MAX
-from .undo import LeaseUndo, Replaced, roll_back
+from .undo import LeaseUndo, roll_back
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -74,7 +75,7 @@ class Transaction:
         "_lease_changes",
         "_leases",
         "_prepared",
-        "_replaced",
+        "_published_spaces",
         "_stores",
         "_undo_leases",
         "clock_ms",
@@ -97,7 +98,7 @@ class Transaction:
         self._digest = 0
         self._digests: list[int] = []
         self._lease_changes: dict[int, bytes | None] | None = None
-        self._replaced: Replaced | None = None
+        self._published_spaces: list[PublishedSpace] | None = None
         self._prepared: tuple[list[Row], bytearray] | None = None
         self.clock_ms = clock_ms
         self.published = keyspace.revision
@@ -431,6 +432,10 @@ class Transaction:
 
     def replaced(self, space: int) -> dict[bytes, KeyValue | None]:
         """The published records of the keys changed so far; None where there was none."""
-        if self._replaced is None:
-            self._replaced = Replaced(self.events)
-        return self._replaced.records(space)
+        return self.published_space(space).replaced()
+
+    def published_space(self, space: int) -> PublishedSpace:
+        """A space as other readers see it."""
+        if self._published_spaces is None:
+            self._published_spaces = [PublishedSpace(store, self.events) for store in self._stores]
+        return self._published_spaces[space]

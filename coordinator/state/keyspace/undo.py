@@ -1,4 +1,4 @@
-"""Rolls a transaction back, and reads the published state while one is open.
+"""Rolls a transaction back.
 
 Pure. Every change of a key leaves an event with the key's previous record; every change of a lease
 leaves a callback that undoes it.
@@ -9,10 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .records import SPACES
-
 if TYPE_CHECKING:
-    from coordinator_sdk.protocol.kv import Event, KeyValue
+    from coordinator_sdk.protocol.kv import Event
 
     from .keyspace import Keyspace
     from .records import Events, Version
@@ -20,26 +18,6 @@ if TYPE_CHECKING:
 
 LeaseUndo = tuple[int, Callable[[], object]]
 """How many events came before a lease's change, and what undoes it."""
-
-
-class Replaced:
-    """The published records of the keys that a transaction has changed; grows with it."""
-
-    __slots__ = ("_events", "_records", "_seen")
-
-    def __init__(self, events: Events) -> None:
-        self._events = events
-        self._seen = 0
-        self._records: tuple[dict[bytes, KeyValue | None], ...] = tuple({} for _ in range(SPACES))
-
-    def records(self, space: int) -> dict[bytes, KeyValue | None]:
-        """By key; None where nothing is published."""
-        events = self._events
-        for position in range(self._seen, len(events)):
-            changed, event = events[position]
-            self._records[changed].setdefault(event.kv.key, event.prev_kv)
-        self._seen = len(events)
-        return self._records[space]
 
 
 def roll_back(keyspace: Keyspace, events: Events, leases: list[LeaseUndo], revision: int) -> None:
