@@ -6,6 +6,8 @@ everything that can fail, before it applies anything. Nesting uses an explicit s
 
 from __future__ import annotations
 
+import operator
+from itertools import repeat
 from typing import TYPE_CHECKING, Any, Protocol
 
 from coordinator_sdk.protocol.kv import (
@@ -28,7 +30,7 @@ from .ranges import PendingRange, drain
 from .records import USER
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from .keyspace import Keyspace
     from .ranges import Steps
@@ -45,6 +47,17 @@ _PAUSE_OPS = 128
 
 _VALUE = int(CompareTarget.VALUE)
 _NOTHING = KeyValue(b"")
+_FIELDS: dict[int, str] = {
+    CompareTarget.VERSION: "version",
+    CompareTarget.CREATE: "create_revision",
+    CompareTarget.MOD: "mod_revision",
+    CompareTarget.VALUE: "value",
+}
+_RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
+    CompareResult.EQUAL: operator.eq,
+    CompareResult.NOT_EQUAL: operator.ne,
+    CompareResult.GREATER: operator.gt,
+}
 
 
 class ReadableState(Protocol):
@@ -120,13 +133,12 @@ def compare_steps(view: ReadableState, compare: Compare) -> Steps[bool]:
     """Whether a condition holds; with ``range_end``, for every key of the range."""
     if not compare.range_end:
         record = view.get(USER, compare.key)
-        return _holds_for_missing(compare) if record is None else _holds(compare, record)
+        return _holds_for_missing(compare) if record is None else _holds(compare, (record,))
     empty = True
     for records in view.record_chunks(USER, compare.key, compare.range_end):
         empty = False
-        for record in records:
-            if not _holds(compare, record):
-                return False
+        if not _holds(compare, records):
+            return False
         yield
     return _holds_for_missing(compare) if empty else True
 
@@ -212,29 +224,12 @@ def _check_ranges(keyspace: Keyspace, leaves: list[_Leaf]) -> None:
 
 def _holds_for_missing(compare: Compare) -> bool:
     # An empty value cannot be told from a missing one, so a value compare fails outright.
-    return compare.target != _VALUE and _holds(compare, _NOTHING)
+    return compare.target != _VALUE and _holds(compare, (_NOTHING,))
 
 
-def _holds(compare: Compare, kv: KeyValue) -> bool:
-    actual: int | bytes
-    expected: int | bytes = compare.number
-    match compare.target:
-        case CompareTarget.VERSION:
-            actual = kv.version
-        case CompareTarget.CREATE:
-            actual = kv.create_revision
-        case CompareTarget.MOD:
-            actual = kv.mod_revision
-        case CompareTarget.VALUE:
-            actual, expected = kv.value, compare.value
-        case _:
-            actual = kv.lease
-    match compare.result:
-        case CompareResult.EQUAL:
-            return actual == expected
-        case CompareResult.NOT_EQUAL:
-            return actual != expected
-        case CompareResult.GREATER:
-            return actual > expected  # type: ignore[operator]
-        case _:
-            return actual < expected  # type: ignore[operator]
+def _holds(compare: Compare, records: Iterable[KeyValue]) -> bool:
+    """Whether a condition holds for all records, without a step of the interpreter for each."""
+    field = operator.attrgetter(_FIELDS.get(compare.target, "lease"))
+    relation = _RELATIONS.get(compare.result, operator.lt)
+    expected = compare.value if compare.target == _VALUE else compare.number
+    return all(map(relation, map(field, records), repeat(expected)))

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from heapq import nlargest
-from itertools import accumulate, chain
+from itertools import accumulate, chain, pairwise
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.errors import InvalidRequest
@@ -97,13 +98,24 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True)
     scanned = sum(_keys_scanned(keyspace, part, own, deletes, count) for part in scans)
     if scanned > (limit := max(SCANNED_KEYS_MAX, PASSES_MAX * stored)):
         raise _refusal(f"its ranges cover {scanned:,} keys in total", limit)
-    live_bytes = keyspace.live_bytes
-    limit = max(RETURNED_BYTES_MAX, BRANCHES * (live_bytes + RETURNED_KEY_BYTES * stored))
+    all_bytes = keyspace.live_bytes + RETURNED_KEY_BYTES * stored
+    limit = max(RETURNED_BYTES_MAX, BRANCHES * all_bytes)
+    # Summing up the keys would take longer than reading them, and cannot be done in slices.
+    if _are_disjoint(reads) and all_bytes + sum(own.within(read)[1] for read in reads) <= limit:
+        return
     returned = 0
     for read in reads if len(reads) > BRANCHES else ():
         returned += own.within(read)[1] + _bytes_read(keyspace.stores[read.space], read, deletes)
         if returned > limit:
             raise _refusal(f"its reads return over {returned:,} bytes in total", limit)
+
+
+def _are_disjoint(reads: list[Range]) -> bool:
+    """Return whether reads can only return live records, and each of them at most once."""
+    if any(read.revision for read in reads):
+        return False
+    bounds = sorted(map(_bounds, reads), key=itemgetter(0))
+    return all(upper is not None and upper <= lower for (_, upper), (lower, _) in pairwise(bounds))
 
 
 def _keys_scanned(
