@@ -370,7 +370,7 @@ class ClusterConnection(LoopBound):
             return
         is_stuck = self.conversation.stuck(at) or self.renewals.is_failing
         # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
-        is_at_risk = self.renewals.is_failing and at >= self.renewals.failover_at()
+        is_at_risk = self.renewals.is_about_to_fail(at)
         if is_stuck and self.conversation.is_forgotten:
             self._reconnect_to(self.endpoint)
         elif is_at_risk or (is_stuck and len(self._rotation.all) > 1):

@@ -240,6 +240,11 @@ class LeaseRenewals:
         moments = (one.deadline - FAILOVER_SHARE * one.ttl for one in self.by_lease.values())
         return min(moments, default=float("inf"))
 
+    def is_about_to_fail(self, now: float) -> bool:
+        """Whether renewals are failing, and a lease is within its margin of being given up."""
+        leases = self.by_lease.values()
+        return self.is_failing and any(now >= one.deadline - margin(one.ttl) for one in leases)
+
     def shortest_ttl(self) -> float | None:
         """The shortest TTL under renewal, in seconds."""
         return min((renewal.ttl for renewal in self.by_lease.values()), default=None)
