@@ -14,7 +14,6 @@ from ._connection.events import describe_also_lost
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
 from ._parts.pages import fetch_all_pages
-from ._parts.release_retry import is_transient, release_in_background
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 
@@ -127,8 +126,15 @@ class Session:
             await answer
 
     def _close_again_if_unconfirmed(self, answer: asyncio.Future[Any]) -> None:
-        if answer.cancelled() or ((error := answer.exception()) and is_transient(error)):
-            release_in_background(self._link, SessionClose(self.id))
+        if answer.cancelled() or not isinstance(answer.exception(), SessionNotFound | None):
+            self._send_close()
+
+    def _send_close(self) -> None:
+        """Close it in the cluster, retrying in the background."""
+        # Imported late, because a program that only reads keys loads this module too.
+        from ._parts.release_retry import release_in_background
+
+        release_in_background(self._link, SessionClose(self.id))
 
     def _close_in_background(self) -> None:
         """Like `close`, without waiting for the answer."""
@@ -205,7 +211,7 @@ class Session:
         """
         if all(move.done() for move in self._moving):
             self._link.renewals.migrating_ttls.pop(self.id, None)
-            release_in_background(self._link, SessionClose(self.id))
+            self._send_close()
 
     async def __aenter__(self) -> Session:
         return self

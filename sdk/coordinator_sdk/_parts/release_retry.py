@@ -46,7 +46,7 @@ async def send_release(
         await answer
     except CoordinatorError as error:
         # A client that belongs to another event loop has sent nothing, and will not retry.
-        if not is_transient(error) or (isinstance(error, ClientClosed) and not link.closed):
+        if not _is_transient(error) or (isinstance(error, ClientClosed) and not link.closed):
             raise
         return False
     return True
@@ -61,7 +61,7 @@ def release_in_background(
     link.send_if_open(request, _Release(link, request, is_wanted, None), NO_TIMEOUT)
 
 
-def is_transient(error: BaseException) -> bool:
+def _is_transient(error: BaseException) -> bool:
     """Whether a release that failed with this error may succeed later."""
     if isinstance(error, OutcomeUnknown | ClientClosed | Exhausted):
         return True
@@ -98,7 +98,7 @@ class _Release(Sink):
         # After any other error it may have been applied, and a retry's `NotHeld` would mislead.
         if not isinstance(exception, Exhausted) or now() + RETRY_SECONDS >= self._awaited_until:
             self._end_wait(exception)
-        if is_transient(exception) and not self._link.closed:
+        if _is_transient(exception) and not self._link.closed:
             pause = self._backoff.next_pause()
             if self._waiter is not None:
                 pause = min(pause, RETRY_SECONDS)
