@@ -78,7 +78,7 @@ class ChainAt(Struct, array_like=True, gc=False):
     """The hash chain of a member's state after an entry: equal for all whose states are equal.
 
     Attributes:
-        asks: Whether the sender wants the receiver's chain, even if that was sent before.
+        asks: Whether the sender requests the receiver's chain. A reply is never answered.
         is_wrong: Whether the sender knows that its state differs from the majority's.
     """
 

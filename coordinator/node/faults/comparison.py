@@ -5,6 +5,9 @@ its hash chain at that entry. This happens every second while entries are applie
 idle, and writes nothing to the log. If chains differ, a bisection finds the first entry at which
 they do.
 
+Only a request is answered, never a reply. So the number of messages follows the number of requests,
+however late they arrive and whatever the bounded table of chains has evicted by then.
+
 Each member evaluates the chains on its own. One whose state differs from the majority's is handled
 by `rebuild`. If no state has a majority (a *tie*), the right one is unknown, and writes stop until
 an operator decides. Members of older releases send no chains; while one is a voter, no tie is
@@ -14,9 +17,10 @@ declared.
 from __future__ import annotations
 
 import logging
+from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.replica.chains import ChainTable, Difference, Verdict
+from coordinator.replica.chains import ENTRIES_MAX, ChainTable, Difference, Verdict
 from coordinator.state.machine import membership
 from coordinator.wire import features
 from coordinator.wire.command import AlarmSet, MemberPublish
@@ -25,7 +29,7 @@ from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.cluster import ClientRegister, MemberUpdate
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Callable, Collection
 
     from coordinator.node.peers.outbox import Outbox
     from coordinator.replica.replica import Replica
@@ -82,6 +86,8 @@ class Comparison:
         self._schedule = schedule
         self._own = replica.standing.id
         self._table = ChainTable(self._own)
+        self._unanswered: deque[int] = deque(maxlen=ENTRIES_MAX)
+        """Entries whose chains were requested before this member had applied them."""
         self._compared_index = 0
         self._due_ms = 0
         self._split: tuple[int, int] | None = None
@@ -143,8 +149,11 @@ class Comparison:
         """Start a comparison if one is due, and follow up on known differences."""
         now_ms, applied = self._replica.now_ms, self._machine.index
         for index in self._table.awaited(applied):
-            self._send_chain(index)
+            self._record_own(index)
             self._evaluate(index)
+        for index in [each for each in self._unanswered if each <= applied]:
+            self._unanswered.remove(index)
+            self._send_chain(index)
         grown = applied - self._compared_index
         if now_ms >= self._due_ms + (0 if grown else IDLE_MS - BUSY_MS) or grown >= BUSY_ENTRIES:
             self._due_ms = now_ms + BUSY_MS
@@ -166,23 +175,37 @@ class Comparison:
             self._out_of_service[member] = None
         else:
             self._out_of_service.pop(member, None)
-        if report.index >= self._compared_index:
-            # Another member has started a comparison, so this one can postpone its own.
-            self._compared_index = report.index
-            self._due_ms = self._replica.now_ms + BUSY_MS
-        if not self._table.knows(self._own, report.index):
-            self._send_chain(report.index)
-        elif report.asks:
-            self._send_chain(report.index, (member,))
+        if report.asks:
+            self._answer(report.index)
+        elif not self._table.knows(self._own, report.index):
+            self._record_own(report.index)
         self._evaluate(report.index)
 
-    def _send_chain(self, index: int, to: Iterable[int] = (), *, asks: bool = False) -> None:
-        """Send the chain at an entry to some members, or to all, if this member has it."""
+    def _answer(self, index: int) -> None:
+        """Send the chain that another member has requested, once the entry is applied here."""
+        if index >= self._compared_index:
+            # Another member has started a comparison, so this one can postpone its own.
+            self._compared_index = index
+            self._due_ms = self._replica.now_ms + BUSY_MS
+        if index <= self._machine.index:
+            self._send_chain(index)
+        elif index not in self._unanswered:
+            self._unanswered.append(index)
+
+    def _record_own(self, index: int) -> bytes | None:
+        """Enter this member's chain at an entry into the table; None if it does not have it."""
         chain = self._machine.chain_at(index)
-        if chain is None:
+        if chain is not None:
+            self._table.record(self._own, index, chain)
+        return chain
+
+    def _send_chain(self, index: int, *, asks: bool = False) -> None:
+        """Send all other members the chain at an entry, unless it is too old to be compared."""
+        chain = self._record_own(index)
+        # Releases up to 0.7.0 echo a chain that their table has evicted, and never stop.
+        if chain is None or not (asks or self._table.knows(self._own, index)):
             return
-        self._table.record(self._own, index, chain)
-        for member in to or membership.configured(self._machine.conf_state):
+        for member in membership.configured(self._machine.conf_state):
             if member != self._own:
                 is_wrong = self._machine.differs_from != 0
                 self._outbox.send_chain(member, ChainAt(index, chain, asks, is_wrong))

@@ -4,10 +4,13 @@ and is rebuilt from the others, whatever happens meanwhile."""
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
 from coordinator.engines.raft.cluster_view import RaftClusterView
+from coordinator.node.peers.outbox import Outbox
+from coordinator.wire.peer import ChainAt
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.cluster import MemberRemove
 from coordinator_sdk.protocol.kv import Put, Watch
@@ -236,5 +239,21 @@ def test_a_member_known_to_be_diverged_causes_no_tie():
             await asyncio.sleep(1)
         assert leader.cluster.comparison.tie is None
         assert members.leader() is leader
+
+    play(scene)
+
+
+def test_only_a_request_for_a_chain_is_answered():
+    """A reply causes no message, even if this member has not sent its own chain for that entry."""
+
+    async def scene(members: VirtualCluster) -> None:
+        await write(members)
+        node, other = members.leader(), members.followers()[0]
+        await node.execute(Put(b"a", b"b"))
+        for asks, answers in ((False, 0), (True, 2)):
+            report = ChainAt(node.machine.index, node.machine.chain, asks)
+            with patch.object(Outbox, "send_chain") as send_chain:
+                node.cluster.comparison.take(other.member_id, report)
+            assert send_chain.call_count == answers
 
     play(scene)
