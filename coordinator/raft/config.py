@@ -106,6 +106,9 @@ class RaftConfig:
     max_inflight_bytes: int = 0
     """Bytes of payload on their way to one follower. 0 for no limit, else at least
     `max_size_per_msg`. Bounds the throughput of a link to this many bytes per round trip."""
+    repeats_probe_entries: bool = True
+    """Whether an unanswered probe is repeated with its entries after every heartbeat, as in etcd.
+    On a slow link those copies pile up. If False, the repeated probes are empty."""
     max_pending_reads: int = READS_PENDING_MAX
     """Reads waiting for confirmation; further ones are dropped, and have to be asked for again."""
     check_quorum: bool = False

@@ -158,10 +158,14 @@ def _step_back(raft: Raft, message: Message, progress: FollowerProgress) -> None
 def on_heartbeat_response(raft: Raft, message: Message, progress: FollowerProgress) -> None:
     """Mark a follower as active, resume sending to it, and count it for the pending reads."""
     progress.recent_active = True
+    awaits_probe = progress.state == PROBE and progress.flow_paused
     progress.flow_paused = False
-    # Also with a full window: the message will be empty, and its answer shows what was lost. And
-    # also when it has everything but is being probed: the answer to an empty message ends that.
-    if progress.match < raft.log.last_index or progress.state == PROBE:
+    if awaits_probe and not raft.config.repeats_probe_entries:
+        maybe_send_append(raft, message.from_, progress, if_empty=True, with_entries=False)
+        progress.flow_paused = True
+    elif progress.match < raft.log.last_index or progress.state == PROBE:
+        # Also with a full window: the message will be empty, and its answer shows what was lost.
+        # And also when it has everything but is being probed: the answer ends the probing.
         maybe_send_append(raft, message.from_, progress, if_empty=True)
     if message.context:
         confirm_reads(raft, message)

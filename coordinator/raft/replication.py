@@ -13,7 +13,9 @@ from coordinator.wire.raft import Entry, Message, MessageType
 MSG_APP = MessageType.MSG_APP
 
 
-def maybe_send_append(raft: Raft, to: int, progress: FollowerProgress, *, if_empty: bool) -> bool:
+def maybe_send_append(
+    raft: Raft, to: int, progress: FollowerProgress, *, if_empty: bool, with_entries: bool = True
+) -> bool:
     """Send the next entries to a follower, if its window has room. Returns whether a message left.
 
     Args:
@@ -21,6 +23,7 @@ def maybe_send_append(raft: Raft, to: int, progress: FollowerProgress, *, if_emp
         to: The follower.
         progress: The follower's progress.
         if_empty: Whether to send a message without entries, which conveys the commit index.
+        with_entries: False sends an empty message even if the follower lacks entries.
     """
     if progress.flow_paused or progress.state is SNAPSHOT:
         return False
@@ -33,8 +36,10 @@ def maybe_send_append(raft: Raft, to: int, progress: FollowerProgress, *, if_emp
         prev_term = log.last_term if prev == log.last_index else log.term(prev)
         # While the window is full, only empty messages go out. If everything in it has been lost,
         # one of them gets through in the end, and its answer empties the window.
-        if prev < log.last_index and (
-            progress.state is not REPLICATE or not progress.inflights.full()
+        if (
+            with_entries
+            and prev < log.last_index
+            and (progress.state is not REPLICATE or not progress.inflights.full())
         ):
             entries = log.slice(prev + 1, log.last_index + 1, raft.max_msg_size)
     except RaftStorageError:

@@ -275,7 +275,7 @@ class Replica:
     def _ask_read_index(self) -> None:
         """Request one read index for all reads that have arrived so far.
 
-        Reads that arrive later wait for the next request, as do those whose request was lost.
+        Reads that arrive later wait for the next request, as do those whose request has failed.
         """
         if self.order.ask_read_index():
             self._asked_reads += self._reads

@@ -2,49 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from coordinator.engines.raft.order import READ_RETRY_MS
 from coordinator.wire.raft import Message, MessageType
-from coordinator_sdk.errors import CoordinatorError, NoLeader, Unavailable
+from coordinator_sdk.errors import NoLeader, Unavailable
 from coordinator_sdk.protocol.kv import Put
-from tests.node.replicas import TICK_MS, Replicas
+from tests.node.replicas import TICK_MS
 from tests.replica.raw import raw_of
+from tests.replica.watched import Watched
 
 PATIENCE_TICKS = 5000 // TICK_MS
 RETRY_TICKS = -(-READ_RETRY_MS // TICK_MS)
-Answers = list[CoordinatorError | None]
 ASK, ANSWER = MessageType.MSG_READ_INDEX, MessageType.MSG_READ_INDEX_RESP
-
-
-class Watched(Replicas):
-    """A group whose messages are seen, and may get lost.
-
-    Attributes:
-        seen: Everything sent.
-        loses: Decides about each message.
-    """
-
-    def __init__(self, voters: int = 3) -> None:
-        self.seen: list[Message] = []
-        self.loses: Callable[[Message], bool] = lambda message: False
-        super().__init__(voters)
-
-    def _deliver(self, sender: int, message: Message) -> None:
-        self.seen.append(message)
-        if not self.loses(message):
-            super()._deliver(sender, message)
-
-    def contexts(self, kind: MessageType) -> list[bytes]:
-        """Give the contexts of the questions or answers sent, in order."""
-        return [message.entries[0].data for message in self.seen if message.type == kind]
-
-    def read(self, member: int, count: int = 1, *, applied: bool = True) -> Answers:
-        """Begin reads; gives the list that their answers come to."""
-        answers: Answers = []
-        for _ in range(count):
-            self.by_id[member].read(answers.append, applied=applied)
-        return answers
 
 
 def test_one_round_serves_many_reads():
@@ -84,8 +52,7 @@ def test_reads_queue_while_a_round_is_in_flight():
 
 
 def test_a_lost_round_is_retried():
-    """A round whose request or response was lost is retried, with a new context, for all reads that
-    wait by then."""
+    """A round whose request or response was lost is resent, and later reads get the next round."""
     for lost in (ASK, ANSWER):
         group = Watched()
         group.loses = lambda message, lost=lost: message.type == lost  # type: ignore[misc]
@@ -98,11 +65,12 @@ def test_a_lost_round_is_retried():
         group.tick(RETRY_TICKS)
         assert (answers, answers_of_later) == ([None], [None])
         contexts = group.contexts(ASK)
-        assert len(contexts) == len(set(contexts)) == 2
+        first, resent, following = contexts
+        assert first == resent != following
 
 
-def test_a_late_response_to_an_old_round_is_ignored():
-    """A response to a round that has been retried confirms no read."""
+def test_a_late_response_confirms_only_the_reads_before_the_first_attempt():
+    """A response counts even after a retry, but never for a read that arrived in between."""
     group = Watched()
     kept: list[Message] = []
 
@@ -112,17 +80,27 @@ def test_a_late_response_to_an_old_round_is_ignored():
         return message.type == ANSWER
 
     group.loses = loses
-    group.read(2)
+    first = group.read(2)
     group.settle()
     later = group.read(2)
     group.tick(RETRY_TICKS)
     assert len(kept) == 2
     raw_of(group.by_id[2]).step(kept[0])
     group.by_id[2].turn()
-    assert later == []
+    assert (first, later) == ([None], [])
     raw_of(group.by_id[2]).step(kept[1])
     group.by_id[2].turn()
-    assert later == [None]
+    assert (first, later) == ([None], [])
+
+
+def test_retries_of_a_round_back_off():
+    """An unanswered request is resent after 150, 300, 600 and 1,200 ms."""
+    group = Watched()
+    group.loses = lambda message: message.type == ASK
+    group.read(2)
+    group.settle()
+    group.tick(3000 // TICK_MS)
+    assert len(group.contexts(ASK)) == 5
 
 
 def test_contexts_differ_between_members_and_incarnations():

@@ -222,6 +222,7 @@ def raft_config(
         max_committed_size_per_ready=8 << 20,
         max_uncommitted_size=UNCOMMITTED_BYTES_MAX,
         max_inflight_bytes=16 << 20,
+        repeats_probe_entries=False,
         check_quorum=True,
         pre_vote=True,
         disable_proposal_forwarding=True,

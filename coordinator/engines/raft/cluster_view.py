@@ -179,9 +179,11 @@ class RaftClusterView(ClusterView):
         return self._replica.standing.committed - self._replica.machine.index
 
     def awaited(self) -> str:
-        """Describe which members a starting member waits for; empty if none."""
+        """Describe what a starting member waits for; empty if it needs no other member."""
         if self._booted.is_only_voter:
             return ""
+        if self.leader:
+            return f"catching up with the leader, member {self.leader:016x}"
         silent = [
             urls[0] if urls else f"member {member:016x}"
             for member, urls in sorted(self._booted.peers.items())
@@ -305,7 +307,7 @@ class RaftClusterView(ClusterView):
     def tick(self) -> None:
         """Run the periodic checks and timeouts."""
         self.leader_watch.tick(self._replica.now_ms)
-        self._failover.tick(self._replica.now_ms, self._election_timeout_ms)
+        self._failover.tick()
         self._forwarding.tick()
         self._keepalive.tick()
         self.membership.tick()

@@ -55,6 +55,7 @@ TWO_PROCESSES: Final = "two processes"
 INCARNATIONS_KEPT: Final = 16
 """Incarnations remembered for each member."""
 MSG_SNAP: Final = MessageType.MSG_SNAP
+MSG_PRE_VOTE: Final = MessageType.MSG_PRE_VOTE
 COMMIT_SECONDS: Final = 0.005
 """How long a commit notice waits to ride along with new entries before it is sent on its own."""
 UNKNOWN_MAX: Final = 16
@@ -327,6 +328,8 @@ class Peers:
             self.raw.step(message)
         except (ProposalDropped, StepLocalMessage, StepPeerNotFound):
             return
+        if message.type is MSG_PRE_VOTE:
+            self.failover.on_pre_vote(message)
 
     def linked(self, member: int) -> None:
         """Send what has been waiting for the link to a member, which is now up."""

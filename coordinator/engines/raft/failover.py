@@ -4,29 +4,37 @@ With such evidence a follower forgets the leader, so that it may vote for anothe
 after a short random delay that keeps candidates from colliding. Without evidence it does the same
 after one election timeout of silence; the Raft core alone would wait for up to two, to keep
 candidates apart. Pre-vote and quorum still decide, so a false alarm costs only a round of messages.
+
+Between distant members, the random delay is shorter than a round trip. Two rules keep campaigns
+from interrupting each other even then:
+
+- Only pre-votes are retried, with backoff. A real election gets the whole election timeout, unless
+  a rejection shows that the vote is split.
+- A member that grants a pre-vote withdraws its own campaign. If two have asked each other, the one
+  with the longer log continues, or else the one with the higher id.
 """
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.raft import StateType
+from coordinator.raft.messages import NO_ONE
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable
 
     from coordinator.raft import RawNode
+    from coordinator.wire.raft import Message
 
-_CANDIDATES: Final = (StateType.CANDIDATE, StateType.PRE_CANDIDATE)
 FIRST_DELAY_MS: Final = (0, 50)
 """Shortest and longest delay before the first campaign."""
 RETRY_DELAY_MS: Final = (50, 150)
-"""Shortest and longest delay before each further campaign."""
-TRIES_MAX: Final = 10
-"""Campaigns after a leader's death; by then the regular election timeout takes over."""
-SPLIT_VOTE_TRIES_MAX: Final = 3
-"""Campaigns after an election without a winner, which most likely was a split vote."""
+"""Shortest and longest delay before the first retry."""
+BACKOFF_MAX: Final = 8
+"""The delay doubles with each retry, up to this multiple."""
 
 
 class Failover:
@@ -51,8 +59,10 @@ class Failover:
         self._draw = draw
         self._call_later = call_later
         self._schedule = schedule
-        self._tries = 0  # Campaigns that are still to come.
-        self._next_retry_ms = 0
+        self._series: object | None = None
+        """Identifies the current series of campaigns; timers of an earlier series do nothing."""
+        self._withdrawn_for: set[tuple[int, int]] = set()
+        """The members and terms for which this one has withdrawn since it last had a leader."""
         self.is_stopped = False
 
     def process_died(self, member: int) -> None:
@@ -62,36 +72,56 @@ class Failover:
             return
         raw.forget_leader()
         self._schedule()
-        is_idle = not self._tries
-        self._tries = TRIES_MAX
-        if is_idle:
-            self._campaign_after(FIRST_DELAY_MS)
+        self._start_series(FIRST_DELAY_MS)
 
-    def tick(self, now_ms: int, election_timeout_ms: int) -> None:
-        """Replace a silent leader, and retry a failed campaign early.
+    def tick(self) -> None:
+        """Replace a silent leader, and retry an unanswered pre-vote or a split vote early."""
+        raft = self._raw.raft
+        if raft.lead:
+            self._withdrawn_for.clear()
+            if raft.election_elapsed >= raft.election_timeout:
+                self.process_died(raft.lead)
+        elif self._series is None and (raft.state == StateType.PRE_CANDIDATE or self._is_split()):
+            self._start_series(RETRY_DELAY_MS)
 
-        Early retries are limited to a few per election timeout.
-        """
-        raw = self._raw
-        if raw.lead and raw.raft.election_elapsed >= raw.raft.election_timeout:
-            self.process_died(raw.lead)
-        if self._tries or raw.lead or raw.raft.state not in _CANDIDATES:
+    def on_pre_vote(self, request: Message) -> None:
+        """Withdraw in favor of a member whose request for a pre-vote the core has just granted."""
+        raft = self._raw.raft
+        own_log = (raft.log.last_term, raft.log.last_index)
+        rival_log = (request.log_term, request.index)
+        if raft.lead or request.term <= raft.term or rival_log < own_log:
             return
-        if now_ms >= self._next_retry_ms:
-            self._next_retry_ms = now_ms + election_timeout_ms
-            self._tries = SPLIT_VOTE_TRIES_MAX
-            self._campaign_after(RETRY_DELAY_MS)
-
-    def _campaign_after(self, span_ms: tuple[int, int]) -> None:
-        self._call_later(self._draw.uniform(*span_ms) / 1000, self._campaign)
-
-    def _campaign(self) -> None:
-        raw = self._raw
-        if self.is_stopped or raw.lead or raw.is_leader:
-            self._tries = 0
+        if raft.state == StateType.CANDIDATE and not self._is_split():
             return
-        self._tries -= 1
+        has_precedence = (own_log, raft.id) > (rival_log, request.from_)
+        if raft.state == StateType.PRE_CANDIDATE and has_precedence:
+            return
+        # Each rival gets one chance: one that can send but not receive would ask forever.
+        if (request.from_, request.term) not in self._withdrawn_for:
+            self._withdrawn_for.add((request.from_, request.term))
+            self._series = None
+            raft.become_follower(raft.term, NO_ONE)
+
+    def _is_split(self) -> bool:
+        """Return whether this member is a candidate that a voter has rejected."""
+        raft = self._raw.raft
+        _, rejections, _ = raft.tracker.tally_votes()
+        return raft.state == StateType.CANDIDATE and rejections > 0
+
+    def _start_series(self, span_ms: tuple[int, int]) -> None:
+        self._series = object()
+        campaign = partial(self._campaign, self._series, self._raw.term, 1)
+        self._call_later(self._draw.uniform(*span_ms) / 1000, campaign)
+
+    def _campaign(self, series: object, term: int, backoff: int) -> None:
+        raw = self._raw
+        if series is not self._series:
+            return
+        # A new term means that an election is in progress, which a campaign would interrupt.
+        if self.is_stopped or raw.lead or raw.term != term:
+            self._series = None
+            return
         raw.campaign()
         self._schedule()
-        if self._tries:
-            self._campaign_after(RETRY_DELAY_MS)
+        retry = partial(self._campaign, series, term, min(2 * backoff, BACKOFF_MAX))
+        self._call_later(backoff * self._draw.uniform(*RETRY_DELAY_MS) / 1000, retry)

@@ -209,12 +209,23 @@ class Forwarding:
             self._waiting = [p for p in self._waiting if p.since_ms >= oldest_ms or p.in_doubt]
             for proposal in late:
                 self._replica.refuse(proposal, no_leader())
+        self._answer_applied()
         # The request or its reply was lost. Only a command with a request id can be resent.
         resend_before_ms = self._replica.now_ms - self._timeout_ms // 2
         for call, (_, proposal, sent_ms) in list(self._sent.items()):
             if sent_ms < (resend_before_ms if proposal.client else oldest_ms):
                 del self._sent[call]
                 self._in_doubt(proposal)
+
+    def _answer_applied(self) -> None:
+        """Answer the resent commands of which an earlier attempt has been applied after all."""
+        machine = self._replica.machine
+        for call, (_, proposal, _) in list(self._sent.items()):
+            if proposal.in_doubt and machine.requests.has(proposal.client, proposal.sequence):
+                outcome = self._earlier_outcome(proposal, machine.index)
+                if outcome is not None and proposal.done is not None:
+                    del self._sent[call]
+                    self._replica.answer(proposal.done, outcome)
 
     def take(self, member: int, forward: Forward) -> None:
         """Propose a command for a follower."""

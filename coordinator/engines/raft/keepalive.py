@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 WAITING_MAX: Final = 65_536
 RESEND_MS: Final = 500
-"""Time after which an unanswered request is resent, which is harmless."""
+"""Time after which an unanswered request is first resent; it doubles with each retry."""
 
 
 class _Renewal(Struct, gc=False):
@@ -29,6 +29,7 @@ class _Renewal(Struct, gc=False):
     since_ms: int
     member: int = 0
     sent_ms: int = 0
+    resend_ms: int = RESEND_MS
 
 
 class Keepalive:
@@ -153,16 +154,24 @@ class Keepalive:
         self._is_paused = True
 
     def tick(self) -> None:
-        """Fail requests that have timed out, and requeue those that are overdue for a reply."""
+        """Fail requests that have timed out, and resend those that are overdue for a reply."""
         self._is_paused = False
         oldest_ms = self._replica.timeout_cutoff(self._timeout_ms)
         late = self._pop_sent(lambda renewal: renewal.since_ms < oldest_ms)
         late += [renewal for renewal in self._waiting if renewal.since_ms < oldest_ms]
         self._waiting = [renewal for renewal in self._waiting if renewal.since_ms >= oldest_ms]
-        resend_before_ms = self._replica.now_ms - RESEND_MS
-        self._waiting += self._pop_sent(lambda renewal: renewal.sent_ms < resend_before_ms)
+        self._resend_overdue()
         for renewal in late:
             renewal.done(no_leader())
+
+    def _resend_overdue(self) -> None:
+        """Resend requests under the same call number, so that a reply to any attempt counts."""
+        now_ms = self._replica.now_ms
+        for call, renewal in self._sent.items():
+            if now_ms - renewal.sent_ms > renewal.resend_ms:
+                renewal.sent_ms = now_ms
+                renewal.resend_ms *= 2
+                self._outbox.renew(renewal.member, Renew(call, renewal.leases, renewal.ttl_only))
 
     def _pop_sent(self, matches: Callable[[_Renewal], bool]) -> list[_Renewal]:
         """Remove and return the unanswered requests that match."""

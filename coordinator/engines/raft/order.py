@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 READ_RETRY_MS: Final = 150
 """A request for a read index that has no answer after this time is sent again."""
+READ_RETRY_MS_MAX: Final = 1200
+"""The delay doubles with each retry, up to this limit."""
 PROMISES_NOTHING: Final = frozenset(
     (MessageType.MSG_APP, MessageType.MSG_HEARTBEAT, MessageType.MSG_SNAP)
 )
@@ -55,6 +57,8 @@ class RaftOrder:
         self._read_context = b""
         """Context of the pending request for a read index; empty if there is none."""
         self._read_sent_ms = 0
+        self._read_retry_ms = 0
+        """Delay before that request is resent; 0 if its leader is gone and will not answer."""
         self._knows_commit_of = 0  # The last term in which this leader was seen to have committed.
         self._voted = (0, 0)  # The last (term, vote) handed to storage.
         self._unsynced: Append | None = None  # The append that carries them, until it is durable.
@@ -222,7 +226,10 @@ class RaftOrder:
     # ------------------------------------------------------------ reads
 
     def ask_read_index(self) -> bool:
-        """Ask the leader for a read index, unless a recent request is still pending.
+        """Ask the leader for a read index, or resend the pending request if it is overdue.
+
+        A resent request keeps its context, so the answer to any attempt counts, however slow the
+        network is. Reads that arrived after the first attempt must wait for the next request.
 
         A leader knows the commit index only once it has committed an entry of its own term. The
         core waits for that only if there are other voters, but a sole voter must wait too: after a
@@ -233,10 +240,15 @@ class RaftOrder:
             if not raw.raft.committed_in_term():
                 return False
             self._knows_commit_of = raw.term
-        if self._read_context and now_ms - self._read_sent_ms < READ_RETRY_MS:
-            return False
         if raw.lead == 0:
             return False
+        if self._read_context and self._read_retry_ms:
+            if now_ms - self._read_sent_ms >= self._read_retry_ms:
+                self._read_sent_ms = now_ms
+                self._read_retry_ms = min(2 * self._read_retry_ms, READ_RETRY_MS_MAX)
+                raw.read_index(self._read_context)
+            return False
+        self._read_retry_ms = READ_RETRY_MS
         self._read_requests += 1
         self._read_context = self._context_start + self._read_requests.to_bytes(8, "big")
         self._read_sent_ms = now_ms
@@ -287,7 +299,7 @@ class RaftOrder:
 
     def _update_role(self) -> None:
         # A pending request for a read index may have been lost with the old leader.
-        self._read_sent_ms = self._replica.now_ms - READ_RETRY_MS
+        self._read_retry_ms = 0
         self._replica.set_leading(leads=self.raw.is_leader)
 
     def _append_of(self, message: Message, *, must_sync: bool) -> Append:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from coordinator.node.peers.outbox import Outbox
 
+MICROSECONDS: Final = 1_000_000
 ANNOUNCED: Final = 1 << 62
 """The call number of a status that nobody has asked for."""
 ANNOUNCE_SECONDS: Final = 60.0
@@ -57,10 +58,9 @@ class StatusExchange:
         self._outbox = outbox
         self._schedule = schedule
         self._clock = clock
-        self._calls = 0
         self._announced: tuple[object, ...] = ()
         self._announced_at = 0.0
-        self._requested: dict[int, tuple[int, float]] = {}
+        self._wanted: set[int] = set()
         self.received: dict[int, ReceivedStatus] = {}
         self.status: Callable[[], ClusterStatusResult] | None = None
         self.findings: list[ClusterFinding] = []
@@ -70,15 +70,13 @@ class StatusExchange:
 
         Those that are ``announcing`` their changes are asked only until their status is known.
         """
-        wanted = set(members)
-        for by_member in (self.received, self._requested):
-            for gone in [member for member in by_member if member not in wanted]:
-                del by_member[gone]
-        now = self._clock()
-        for member in sorted(wanted - (self.received.keys() & announcing)):
-            self._calls += 1
-            self._requested[member] = (self._calls, now)
-            self._outbox.request_status(member, StatusRequest(self._calls))
+        self._wanted = set(members)
+        for gone in self.received.keys() - self._wanted:
+            del self.received[gone]
+        # The call number is the time, so that a reply shows its round trip however late it comes.
+        request = StatusRequest(int(self._clock() * MICROSECONDS))
+        for member in sorted(self._wanted - (self.received.keys() & announcing)):
+            self._outbox.request_status(member, request)
         self._schedule()
 
     def announce(self, members: Iterable[int]) -> None:
@@ -101,12 +99,14 @@ class StatusExchange:
             )
 
     def receive(self, member: int, reply: StatusReply) -> None:
-        """Store a member's reply, unless a newer request has been sent since."""
-        call, sent_at = self._requested.get(member, (0, 0.0))
-        now, former = self._clock(), self.received.get(member)
-        if call == reply.call:
-            round_trip = now - sent_at
-        elif reply.call == ANNOUNCED and former is not None:
+        """Store the reply of a member whose status is still wanted."""
+        if member not in self._wanted:
+            return
+        now = self._clock()
+        former = self.received.get(member)
+        if reply.call != ANNOUNCED:
+            round_trip = max(0.0, now - reply.call / MICROSECONDS)
+        elif former is not None:
             round_trip = former.round_trip
         else:
             return

@@ -9,12 +9,13 @@ from collections.abc import Callable
 import pytest
 
 from coordinator.engines.raft.failover import (
+    BACKOFF_MAX,
     FIRST_DELAY_MS,
     RETRY_DELAY_MS,
-    SPLIT_VOTE_TRIES_MAX,
-    TRIES_MAX,
     Failover,
 )
+from coordinator.raft import StateType
+from coordinator.wire.raft import Message, MessageType
 from tests.node.replicas import Replicas
 from tests.replica.raw import raw_of
 
@@ -103,18 +104,17 @@ def test_a_false_death_hint_does_not_depose_the_leader():
     assert group.leader.standing.term == term
 
 
-def test_a_failed_campaign_is_retried_a_limited_number_of_times():
-    """A candidate that is not elected retries after its own delays, and eventually stops."""
+def test_an_unanswered_pre_vote_is_retried_with_backoff():
+    """The delay between campaigns doubles up to a limit."""
     group, timers, failover = failing()
     group.down = {1, 3}
     failover.process_died(1)
-    delays = []
-    while timers.due:
-        delays.append(timers.run())
+    timers.run()
+    for backoff in (1, 2, 4, BACKOFF_MAX, BACKOFF_MAX):
         group.settle()
-    assert len(delays) == TRIES_MAX
-    assert all(RETRY_DELAY_MS[0] <= delay <= RETRY_DELAY_MS[1] for delay in delays[1:])
-    assert timers.turns == 1 + TRIES_MAX
+        failover.tick()
+        assert len(timers.due) == 1
+        assert RETRY_DELAY_MS[0] <= timers.run() / backoff <= RETRY_DELAY_MS[1]
     assert group.by_id[2].standing.term == 2, "pre-votes raise no term"
 
 
@@ -141,6 +141,7 @@ def test_a_second_dead_leader_is_replaced_too():
     failover.process_died(3)
     for member in (4, 5):
         raw_of(group.by_id[member]).forget_leader()
+    timers.run()  # The timer for the first leader does nothing any more.
     assert len(timers.due) == 1
     timers.run()
     group.settle()
@@ -168,24 +169,54 @@ def test_a_stopped_member_does_not_campaign():
     assert not raw_of(group.by_id[2]).has_ready() or group.by_id[2].standing.term == 2
 
 
-def test_a_candidate_retries_soon_after_a_split_vote():
-    """After a split vote a candidate retries a few times without waiting a full timeout, then rests
-    until the next timeout."""
+def pre_vote_of(group: Replicas, member: int, *, ahead: int = 0) -> Message:
+    """Return a request to member 2, from a member whose log is longer by some entries."""
+    raft = raw_of(group.by_id[2]).raft
+    index = raft.log.last_index + ahead
+    return Message(
+        MessageType.MSG_PRE_VOTE, 2, member, raft.term + 1, log_term=raft.log.last_term, index=index
+    )
+
+
+@pytest.mark.parametrize(
+    ("rival", "ahead", "withdraws"), [(3, 0, True), (1, 0, False), (1, 1, True), (3, -1, False)]
+)
+def test_one_of_two_pre_candidates_withdraws(rival: int, ahead: int, withdraws: bool):
+    """The longer log has precedence, and then the higher id."""
+    group, timers, failover = failing()
+    failover.process_died(1)
+    timers.run()
+    failover.on_pre_vote(pre_vote_of(group, rival, ahead=ahead))
+    timers.run()
+    assert (raw_of(group.by_id[2]).raft.state == StateType.FOLLOWER) == withdraws
+
+
+def test_a_member_withdraws_only_once_for_a_rival():
+    """A rival that asks forever, because it receives nothing, cannot prevent an election."""
+    group, _, failover = failing()
+    raw = raw_of(group.by_id[2])
+    for expected in (StateType.FOLLOWER, StateType.PRE_CANDIDATE):
+        raw.campaign()
+        failover.on_pre_vote(pre_vote_of(group, 3))
+        assert raw.raft.state == expected
+
+
+def test_a_candidate_waits_for_votes_unless_the_vote_is_split():
+    """Slow votes do not restart an election, but a rejection causes an early retry."""
     group, timers, failover = failing()
     group.down = {1, 3}
     raw = raw_of(group.by_id[2])
-    raw.forget_leader()
-    failover.tick(0, 1000)
-    assert not timers.due
-    raw.campaign()
+    failover.process_died(1)
+    timers.run()
     group.settle()
-    for now_ms in (100, 200):
-        failover.tick(now_ms, 1000)
-    for _ in range(SPLIT_VOTE_TRIES_MAX):
-        assert RETRY_DELAY_MS[0] <= timers.run() <= RETRY_DELAY_MS[1]
-        failover.tick(300, 1000)
+    raw.step(Message(MessageType.MSG_PRE_VOTE_RESP, 2, 3, raw.term + 1))
+    group.settle()
+    timers.run()
+    failover.tick()
+    assert raw.raft.state == StateType.CANDIDATE
     assert not timers.due
-    failover.tick(1100, 1000)
+    raw.step(Message(MessageType.MSG_VOTE_RESP, 2, 3, raw.term, reject=True))
+    failover.tick()
     group.down = {1}
     raw_of(group.by_id[3]).forget_leader()
     timers.run()
@@ -203,7 +234,7 @@ def test_a_silent_leader_is_replaced_after_one_timeout():
         assert not timers.due, tick
         for follower in (2, 3):
             raw_of(group.by_id[follower]).tick()
-        failover.tick(100 * (tick + 1), 1000)
+        failover.tick()
     assert raw.lead == 0
     assert timers.run() <= FIRST_DELAY_MS[1]
     group.settle()
@@ -220,5 +251,5 @@ def test_a_leaders_quorum_check_starts_no_election():
         schedule=timers.schedule,
     )
     raw_of(group.leader).raft.election_elapsed = raw_of(group.leader).raft.election_timeout
-    leading.tick(1000, 1000)
+    leading.tick()
     assert (group.leader.standing.id, timers.due) == (1, [])

@@ -166,7 +166,9 @@ def test_a_command_in_doubt_is_not_refused():
     outcomes = group.submit(2, PUT, client=5, sequence=1)
     group.forwardings[2].lost(1)
     group.down = {2}
+    group.unlinked = {(2, 1)}
     group.tick(VALID_MS // TICK_MS - 2)
+    group.unlinked.clear()
     assert group.by_id[2].standing.lead == NO_ONE
     assert outcomes == []
     group.loses = lambda *_: False
@@ -358,3 +360,16 @@ def test_a_leader_remembers_a_bounded_number_of_calls(monkeypatch):
     for _ in range(10):
         assert code(group.submit(2, PUT)) == ""
     assert len(group.forwardings[1]._seen_calls) == 3
+
+
+def test_an_attempt_that_is_applied_after_a_retry_answers_the_caller():
+    """The caller gets the outcome of a slow first attempt, without a reply to the retry."""
+    group = registered()
+    group.loses = lambda *_: True
+    outcomes = group.submit(2, PUT, client=5, sequence=1)
+    group.tick(PATIENCE_TICKS // 2 + 2)
+    first, _retry = group.carried
+    group.bring(2, 1, first)
+    group.tick(2)
+    assert code(outcomes) == ""
+    assert revisions(group) == {2}

@@ -250,3 +250,14 @@ def test_a_renewal_sent_to_a_deposed_leader_reaches_the_next():
     assert group.leader.standing.id == 2
     group.tick(2)
     assert answers == [[TTL_MS]]
+
+
+def test_the_reply_to_the_first_attempt_counts_after_retries():
+    """Retries back off, and do not invalidate a reply that is merely slow."""
+    group = granted()
+    group.loses = lambda sender, to, thing: type(thing) is Renewed
+    answers = group.ask(2, LEASE)
+    group.tick(3000 // TICK_MS)
+    assert (answers, group.count(Renew)) == ([], 3)
+    group.bring(1, 2, next(thing for thing in group.carried if isinstance(thing, Renewed)))
+    assert answers == [[TTL_MS]]
