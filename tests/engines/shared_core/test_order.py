@@ -1,7 +1,9 @@
 """Replicas on a shared log, one rule at a time. The simulation tests the rules together."""
 
+from collections import Counter
 from functools import partial
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -328,6 +330,39 @@ def test_one_replica_is_on_duty():
     assert not former.replica.is_leader
     assert others[0].machine.keyspace.compact_revision == 0
     assert len(cluster.chains) == 1
+
+
+def test_a_replica_that_has_loaded_a_snapshot_leaves_the_duties_alone():
+    """The heartbeats that a snapshot replaces do not count as silence of the replica on duty."""
+    cluster = Cluster()
+    on_duty = cluster.duty_replica
+    [sleeper] = [each for each in cluster.replicas if each is not on_duty]
+    cluster.asleep.append(sleeper)
+    cluster.advance(5000)
+    on_duty.execute(PUT)
+    on_duty.save()
+    fresh = HandReplica(cluster, 3)
+    fresh.database = on_duty.database
+    fresh.start()
+    sleeper.replica.stop_applying()
+    sleeper.order.restart(fresh.order.place)
+    sleeper.replica.take_over(fresh.machine)
+    cluster.asleep.clear()
+    cluster.advance(1000)
+    assert cluster.duty_replica is on_duty
+
+
+def test_calls_to_an_unreachable_log_back_off():
+    """An append and a query are each retried after 100, 200, 400 and then every 800 ms."""
+    cluster = Cluster(1)
+    [replica] = cluster.replicas
+    replica.is_away = True
+    replica.propose(PUT)
+    replica.replica.read(lambda error: None)
+    with patch.object(replica, "_answer", wraps=replica._answer) as answer:
+        cluster.advance(3000)
+    kinds = Counter(type(call.args[0]).__name__ for call in answer.call_args_list)
+    assert kinds == {"AppendBatch": 6, "GetEnd": 6}
 
 
 def test_a_stopping_replica_hands_its_duties_over():

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
-from coordinator.engines.shared.core.ports import RETRY_MS, Appended, LogFull, LoggedBatch
+from coordinator.engines.shared.core.ports import Appended, LogFull, LoggedBatch, retry_delay_ms
 from coordinator.replica.effects import VALID_MS
 from coordinator_sdk.errors import NoSpace
 
@@ -101,7 +101,8 @@ class BatchAppender:
             self._forget(own)
             self._outgoing.refuse(own, no_space())
         elif own.is_awaited:
-            own.retry_at_ms = self._replica.now_ms + (PROBE_MS if self.is_full else RETRY_MS)
+            delay_ms = PROBE_MS if self.is_full else retry_delay_ms(own.tries)
+            own.retry_at_ms = self._replica.now_ms + delay_ms
         else:
             self._forget(own)
             self._outgoing.give_up(own)
@@ -148,4 +149,4 @@ class BatchAppender:
 
 def no_space() -> NoSpace:
     """Return the error for a write to a full log."""
-    return NoSpace("the system that stores the log is out of space", limit="log")
+    return NoSpace("the system that stores the log is out of space or read-only", limit="log")

@@ -42,6 +42,7 @@ class ReplicaLiveness:
         self._heard_ms: dict[int, int] = {}
         self._left: dict[int, None] = {}
         self._last_batch_ms = 0
+        self._resumed_ms = 0
         self._log_ms = 0
         """A clock that runs only while batches arrive."""
         self._wrote_ms: dict[int, int] = {}
@@ -57,6 +58,10 @@ class ReplicaLiveness:
             self._left.pop(member, None)
         self._wrote_ms[member] = self._log_ms
 
+    def resume(self, now_ms: int) -> None:
+        """Count silence from now on, because batches are not observed while catching up."""
+        self._resumed_ms = now_ms
+
     def alive(self) -> list[int]:
         """Return the replicas that have written recently, and have not left."""
         oldest_ms = self._log_ms - ALIVE_MS
@@ -66,11 +71,12 @@ class ReplicaLiveness:
             if wrote_ms >= oldest_ms and member not in self._left
         ]
 
-    def is_duty_vacant(self, duty_replica: int, now_ms: int, jitter_ms: int) -> bool:
+    def is_duty_vacant(self, duty_replica: int, now_ms: int, grace_ms: int) -> bool:
         """Return whether no replica is on duty, or the one on duty has left or is silent."""
         if duty_replica == 0 or duty_replica in self._left:
             return True
-        return now_ms - self._heard_ms.setdefault(duty_replica, now_ms) > SILENT_MS + jitter_ms
+        heard_ms = max(self._heard_ms.setdefault(duty_replica, now_ms), self._resumed_ms)
+        return now_ms - heard_ms > SILENT_MS + grace_ms
 
     def successor(self) -> int:
         """Return the other replica that wrote most recently; 0 if there is none."""

@@ -242,6 +242,7 @@ class SharedOrder:
         if self._validator.is_ready and self._end_query.is_reached(self._validator.place.position):
             if not self._is_caught_up:
                 self._is_caught_up = True
+                self.liveness.resume(self._replica.now_ms)
                 self._clock.start_leading(self._replica.now_ms)
                 self._update_duty()
             self._replica.readable(self._validator.place.index)
@@ -411,14 +412,16 @@ class SharedOrder:
         self._clock.resume_long_timers(self._wall_ms)
         beat_ms = DUTY_BEAT_MS if self.is_on_duty or self.is_full else BEAT_MS
         if now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(now_ms):
-            self._is_beat_due = True
+            # A replica that can write but not read must fall silent, so that another takes over.
+            self._is_beat_due |= self.is_connected
         if self.is_on_duty:
             self._update_replicas(now_ms)
-        elif self.silent_ms <= PING_MS and not self._end_query.is_open:
+        elif self.silent_ms <= PING_MS:
             # The log answers this replica, so any silence is that of the replica on duty.
             place = self._validator.place
             is_own = place.duty_replica == self._member  # Held by an earlier process with this id.
-            if is_own or self.liveness.is_duty_vacant(place.duty_replica, now_ms, self._jitter_ms):
+            grace_ms = self._jitter_ms + self._end_query.lag_ms(now_ms)
+            if is_own or self.liveness.is_duty_vacant(place.duty_replica, now_ms, grace_ms):
                 self._claimed_term = place.term
 
     def _update_replicas(self, now_ms: int) -> None:

@@ -24,7 +24,13 @@ All replicas of a cluster must agree on it, so it never changes.
 PIECE_BYTES_MAX: Final = 1 << 20
 """Largest size of a piece of a snapshot."""
 RETRY_MS: Final = 100
-"""Delay before a call that the log did not answer is retried."""
+"""Delay before a call that the log did not answer is first retried."""
+BACKOFF_DOUBLINGS: Final = 3
+
+
+def retry_delay_ms(failures: int) -> int:
+    """Return the delay after consecutive failures; it doubles up to a limit."""
+    return RETRY_MS << min(failures - 1, BACKOFF_DOUBLINGS)
 
 
 class LogError(Exception):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from coordinator.engines.shared.core.ports import RETRY_MS, LogRewound
+from coordinator.engines.shared.core.ports import LogRewound, retry_delay_ms
 
 if TYPE_CHECKING:
     from coordinator.engines.shared.core.order import SharedOrder
@@ -36,19 +36,23 @@ class EndQuery:
         self._in_flight: GetEnd | None = None
         self._end: int | None = None
         self._after_ms = 0
+        self._failures = 0
+        self._asked_ms = 0
+        self._confirmed_ms = 0
+        """When the last completed query was asked; all batches before then have been read."""
         self.is_due = False
         """Whether `request` has to be called."""
 
-    @property
-    def is_open(self) -> bool:
-        """Whether a query has been sent and is not complete."""
-        return self._in_flight is not None
+    def lag_ms(self, now_ms: int) -> int:
+        """Return how old the unread batches may be while a query is open; 0 if none is open."""
+        return 0 if self._in_flight is None else now_ms - self._confirmed_ms
 
     def ask(self, now_ms: int) -> bool:
         """Schedule a query; False if one is open or has just failed."""
         if self._in_flight is not None or now_ms < self._after_ms:
             return False
         self.is_due = True
+        self._asked_ms = now_ms
         return True
 
     def request(self, read: int) -> GetEnd:
@@ -68,13 +72,15 @@ class EndQuery:
             return False
         if not isinstance(answer, int):
             self._in_flight = None
-            self._after_ms = now_ms + RETRY_MS
+            self._failures += 1
+            self._after_ms = now_ms + retry_delay_ms(self._failures)
             return False
         if answer < query.read:
             raise LogRewound(
                 f"the log ends at batch {answer}, but this replica has read batch {query.read}: "
                 "the log's storage was rolled back to an earlier state"
             )
+        self._failures = 0
         self._end = answer
         return True
 
@@ -82,6 +88,7 @@ class EndQuery:
         """Return whether the queried end has been read; if so, complete the query."""
         if self._end is None or read < self._end:
             return False
+        self._confirmed_ms = self._asked_ms
         self.reset()
         return True
 
