@@ -5,6 +5,7 @@
     --jobs N             in that many processes
     --resume FILE        note every seed there, and pass over those that it has of the same sources
     --shared-log         let another system keep the log of the members
+    --liveness           check that a healthy majority serves during long faults of the others
     --mutants [NAME]     hunt mutations, each in up to N seeds, and print rows for the page
 
 The exit status is 1 if a promise was broken, if too little happened, or if one of the seeds that
@@ -25,7 +26,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from tests.simulation.faults import AS_DRAWN, SHARED_LOG, Profile
+from tests.simulation.faults import AS_DRAWN, Profile
 from tests.simulation.hunting import PAGE, hunt_all
 from tests.simulation.mutants import MUTANTS
 from tests.simulation.progress import ROOT, Progress
@@ -40,6 +41,19 @@ SEEDS_MANY = 500
 SECONDS_MAX = 3.0
 """CPU time that a seed may take on average."""
 SHARED_LOG_PAGE = PAGE.parent / "sharedlog" / "README.md"
+LIVENESS_PAGE = PAGE.parent / "liveness" / "README.md"
+
+
+def flags_of(profile: Profile) -> list[str]:
+    """Return the command-line flags that select a mode."""
+    return ["--shared-log"] * profile.shares_log + ["--liveness"] * profile.checks_liveness
+
+
+def page_of(profile: Profile) -> Path:
+    """Return the page that has the minimum coverage of a mode."""
+    if profile.checks_liveness:
+        return LIVENESS_PAGE
+    return SHARED_LOG_PAGE if profile.shares_log else PAGE
 
 
 def floors(page: Path = PAGE) -> dict[str, int]:
@@ -51,7 +65,7 @@ def floors(page: Path = PAGE) -> dict[str, int]:
     }
 
 
-def report(result: Result, verbose: bool, *, is_shared: bool = False) -> None:
+def report(result: Result, verbose: bool, profile: Profile = AS_DRAWN) -> None:
     """Print one line about a seed, and what it broke."""
     if verbose or result.violations:
         state = "BROKEN" if result.violations else "ok"
@@ -62,15 +76,15 @@ def report(result: Result, verbose: bool, *, is_shared: bool = False) -> None:
         print("  what happened last:")
         for text in result.trace[-30:]:
             print(f"    {text}")
-        flag = " ARGS=--shared-log" if is_shared else ""
+        flags = " ".join(flags_of(profile))
+        flag = f' ARGS="{flags}"' if flags else ""
         print(f"  replay with: make sim SEED={result.seed}{flag}", flush=True)
 
 
-def digest_under(seed: int, hash_seed: str, *, is_shared: bool = False) -> str:
+def digest_under(seed: int, hash_seed: str, profile: Profile = AS_DRAWN) -> str:
     """Play a seed in a process of its own; give the last word of the line about it."""
     output = subprocess.run(
-        [sys.executable, "-m", "tests.simulation", "--seed", str(seed)]
-        + ["--shared-log"] * is_shared,
+        [sys.executable, "-m", "tests.simulation", "--seed", str(seed), *flags_of(profile)],
         env=os.environ | {"PYTHONHASHSEED": hash_seed},
         cwd=ROOT,
         capture_output=True,
@@ -99,35 +113,36 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--jobs", type=int, default=1)
     parser.add_argument("--resume", type=Path)
     parser.add_argument("--shared-log", action="store_true")
+    parser.add_argument("--liveness", action="store_true")
     parser.add_argument("--mutants", nargs="*", choices=MUTANTS, metavar="NAME")
     arguments = parser.parse_args(argv)
+    profile = Profile(shares_log=arguments.shared_log, checks_liveness=arguments.liveness)
     if arguments.seed is not None:
-        return play_one(arguments.seed, is_shared=arguments.shared_log)
+        return play_one(arguments.seed, profile=profile)
     if arguments.mutants is not None:
         return hunt_all(arguments.mutants or MUTANTS, arguments.seeds)
     seeds = range(arguments.first, arguments.first + arguments.seeds)
-    progress = Progress(arguments.resume, "shared log" * arguments.shared_log)
-    return soak(seeds, arguments.jobs, progress, is_shared=arguments.shared_log)
+    progress = Progress(arguments.resume, " ".join(flags_of(profile)))
+    return soak(seeds, arguments.jobs, progress, profile=profile)
 
 
-def play_one(seed: int, *, is_shared: bool = False) -> int:
+def play_one(seed: int, profile: Profile = AS_DRAWN) -> int:
     """Play one seed and tell everything about it."""
-    result = simulate(seed, SHARED_LOG if is_shared else AS_DRAWN)
-    report(result, verbose=True, is_shared=is_shared)
+    result = simulate(seed, profile)
+    report(result, verbose=True, profile=profile)
     show(result.counts)
     return 1 if result.violations else 0
 
 
-def soak(seeds: range, jobs: int, progress: Progress, *, is_shared: bool = False) -> int:
+def soak(seeds: range, jobs: int, progress: Progress, profile: Profile = AS_DRAWN) -> int:
     """Play many seeds and count."""
     different, replayed = [], 0
     left = [seed for seed in seeds if seed not in progress]
-    profile = SHARED_LOG if is_shared else AS_DRAWN
     for number, result in enumerate(play(left, jobs, profile), 1):
-        report(result, verbose=False, is_shared=is_shared)
+        report(result, verbose=False, profile=profile)
         if result.seed % REPLAY_EVERY == 0:
             replayed += 1
-            digests = {digest_under(result.seed, each, is_shared=is_shared) for each in HASH_SEEDS}
+            digests = {digest_under(result.seed, each, profile=profile) for each in HASH_SEEDS}
             if digests != {result.digest}:
                 different.append(result.seed)
                 result.violations.append("it is not the same run under another hash seed")
@@ -139,11 +154,11 @@ def soak(seeds: range, jobs: int, progress: Progress, *, is_shared: bool = False
     totals = sum((result.counts for result in results), Counter())
     broken = [result.seed for result in results if result.violations]
     show(totals)
-    below = too_little(totals, len(seeds), SHARED_LOG_PAGE if is_shared else PAGE)
+    below = too_little(totals, len(seeds), page_of(profile))
     for line in below:
         print(line)
     seconds = sum(result.cpu_seconds for result in results) / len(seeds)
-    is_slow = seconds > SECONDS_MAX
+    is_slow = seconds > SECONDS_MAX and not profile.checks_liveness
     print(
         f"{len(seeds)} seeds, {len(seeds) - len(left)} of them played before, {seconds:.2f} s of "
         f"CPU each{' (TOO SLOW)' if is_slow else ''}; {replayed} replayed, different: "

@@ -35,15 +35,16 @@ TURNS_MAX = 400_000
 class _Selector:
     """Lets time pass instead of waiting for files."""
 
-    def __init__(self, loop: VirtualLoop) -> None:
+    def __init__(self, loop: VirtualLoop, turns_max: int) -> None:
         self._loop = loop
         self._turns = 0
+        self._turns_max = turns_max
 
     def select(self, timeout: float | None) -> list[Any]:
         if timeout is None:
             raise NothingLeft
         self._turns += 1
-        if self._turns == TURNS_MAX:
+        if self._turns == self._turns_max:
             raise NoEnd
         if timeout > 0:
             self._loop.now += timeout
@@ -60,11 +61,11 @@ class VirtualLoop(asyncio.BaseEventLoop):
         now: Virtual seconds.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, turns_max: int = TURNS_MAX) -> None:
         super().__init__()
         self.now = 1000.0
         self._timers_made = 0
-        self._selector = _Selector(self)
+        self._selector = _Selector(self, turns_max)
         self._clock_resolution = 1e-6
         self.set_exception_handler(_ignore)
 

@@ -17,6 +17,7 @@ from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram
 from coordinator.node.cluster_view import MembershipEnded
+from coordinator.node.engine import Engine
 from coordinator.node.membership.bootstrap import CannotJoin
 from coordinator.node.node import Node
 from coordinator.raft import StateType
@@ -125,9 +126,8 @@ class Host:
         if self.config.initial_cluster_state == "existing":
             # Whoever starts it says who the members are now.
             self.config = replace(self.config, initial_cluster=self.cluster.initial_cluster())
-        node = Node(
-            self.config, DOMAINS, RaftEngine(), Environment(self, self._rng.getrandbits(64))
-        )
+        environment = Environment(self, self._rng.getrandbits(64))
+        node = Node(self.config, DOMAINS, self.cluster.engine_for(self), environment)
         node.containment.report = self._complain_of_contained  # type: ignore[method-assign]
         node.on_tick += [DueRuns(node).tick, Refills(node).tick, Prober(node, ask).tick]
         node.on_tick.append(DueMessages(node).tick)
@@ -259,6 +259,10 @@ class Cluster:
 
     def _latency(self, source: str, target: str) -> float:
         return self.switchboard.rng.random() * self.latency_seconds
+
+    def engine_for(self, host: Host) -> Engine:
+        """Return the engine for a member that starts."""
+        return RaftEngine()
 
     def fork(self) -> random.Random:
         """Give a generator of its own to a part."""

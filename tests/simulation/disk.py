@@ -49,6 +49,7 @@ class Disk:
 
     Attributes:
         latency: Seconds that a sync of the log takes, at most; drawn anew for each.
+        stalled_until: No write that starts before this time finishes before it.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, rng: random.Random) -> None:
@@ -57,6 +58,7 @@ class Disk:
         self.identity: MemberIdentity | None = None
         self.format = 1
         self.latency = QUICK_SECONDS
+        self.stalled_until = 0.0
         self.torn = 0
         self._loop = loop
         self._rng = rng
@@ -66,9 +68,14 @@ class Disk:
         """Give the id of a new data directory."""
         return self._rng.getrandbits(62) + 1
 
-    def draw_latency(self) -> float:
-        """Give the seconds that the next sync takes."""
-        return self._rng.random() * self.latency
+    def draw_latency(self, syncs: int = 1) -> float:
+        """Return the seconds that the next write takes."""
+        return self.stall_seconds + self._rng.random() * self.latency * syncs
+
+    @property
+    def stall_seconds(self) -> float:
+        """The remaining time of a stall."""
+        return max(0.0, self.stalled_until - self._loop.time())
 
     def open_log(self) -> tuple[DelayedLog, LogContents]:
         """Open the log for the next life."""
@@ -190,7 +197,7 @@ class DelayedLog:
 
     def write_now(self, batch: LogBatch) -> bool:
         """See `LogWriter.write_now`; granted for every second entry, while nothing is under way."""
-        if self._is_due or batch.entries[0].index % 2:
+        if self._is_due or self._disk.stall_seconds or batch.entries[0].index % 2:
             return False
         return self._log.write_now(batch)
 
@@ -218,7 +225,7 @@ class DelayedStore(MemoryStateStore):
 
     async def write(self, batch: StateBatch) -> None:
         """See `StateStore.write`."""
-        await asyncio.sleep(self._disk.draw_latency() * 3)
+        await asyncio.sleep(self._disk.draw_latency(syncs=3))
         self.apply(batch)
 
 

@@ -65,6 +65,7 @@ class Profile:
         is_altered: Whether the state of a member is altered wherever it can be.
         is_sliced: Whether entries that change a few keys are applied in slices in every run.
         shares_log: Whether the members are replicas on a log that another system keeps.
+        checks_liveness: Whether the seed runs in the liveness mode, which has its own faults.
     """
 
     weights: dict[str, float] | None = None
@@ -76,11 +77,14 @@ class Profile:
     is_altered: bool = False
     is_sliced: bool = False
     shares_log: bool = False
+    checks_liveness: bool = False
 
 
 AS_DRAWN = Profile()
 SHARED_LOG = Profile(shares_log=True)
 """Another system keeps the log."""
+LIVENESS = Profile(checks_liveness=True)
+SHARED_LIVENESS = Profile(shares_log=True, checks_liveness=True)
 
 
 @dataclass

@@ -30,8 +30,10 @@ from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.engines.raft.exchange import Peers
 from coordinator.engines.raft.forward import Forwarding
 from coordinator.engines.raft.keepalive import Keepalive
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.engines.shared.core.appending import BatchAppender
 from coordinator.engines.shared.core.order import SharedOrder
+from coordinator.engines.shared.core.progress import EndQuery
 from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.faults.comparison import Comparison
@@ -56,7 +58,7 @@ from coordinator.storage.segments import SegmentedLog
 from coordinator.storage.write_behind import WriteBehind
 from tests.simulation.disk import DelayedLog
 from tests.simulation.domains import publishing, simulated_domains
-from tests.simulation.faults import AS_DRAWN, SHARED_LOG, Profile
+from tests.simulation.faults import AS_DRAWN, LIVENESS, SHARED_LIVENESS, SHARED_LOG, Profile
 from tests.simulation.mutations import (
     circles,
     comparison,
@@ -69,6 +71,7 @@ from tests.simulation.mutations import (
     jobs,
     latches,
     limits,
+    liveness,
     members,
     permits,
     probes,
@@ -468,6 +471,13 @@ MUTANTS: dict[str, Mutant] = {
     ),
     "keep the place that was read": Mutant(
         SharedOrder, "_settle", sharedlog.keep_the_place_that_was_read, profile=SHARED_LOG
+    ),
+    "answer replies": Mutant(Comparison, "take", liveness.answer_replies, profile=LIVENESS),
+    "discard slow reads": Mutant(
+        RaftOrder, "ask_read_index", liveness.discard_slow_reads, profile=LIVENESS
+    ),
+    "take over only when idle": Mutant(
+        EndQuery, "lag_ms", liveness.take_over_only_when_idle, profile=SHARED_LIVENESS
     ),
 }
 

@@ -442,7 +442,11 @@ class Run:
 def simulate(seed: int, profile: Profile = AS_DRAWN) -> Result:
     """Play one seed."""
     began = time.process_time()
-    if profile.shares_log:
+    if profile.checks_liveness:
+        from tests.simulation.liveness.run import LivenessRun
+
+        result = LivenessRun(seed, is_shared=profile.shares_log).play()
+    elif profile.shares_log:
         from tests.simulation.sharedlog.run import SharedRun
 
         result = SharedRun(seed, profile).play()

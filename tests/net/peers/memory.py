@@ -49,6 +49,7 @@ class MemorySwitchboard:
             after some seconds, past all others, or, for None, in its turn. No real link does such
             a thing, but what lies above has to be safe even then.
         silence_seconds: How long something may stay undelivered before its connection breaks.
+        dial_seconds: How long the dial of a link waits for an answer.
     """
 
     def __init__(
@@ -60,6 +61,7 @@ class MemorySwitchboard:
         self.latency = latency
         self.fate: Fate | None = None
         self.silence_seconds = SILENCE_SECONDS
+        self.dial_seconds = DIAL_SECONDS
         self._places: dict[str, str] = {}
         self._listening: dict[str, MemoryNetwork] = {}
         self._dark: dict[str, None] = {}
@@ -324,13 +326,13 @@ class MemoryNetwork:
         self._attempts[member] = attempt = self._attempt
         is_open, target = self.switchboard.reach(self.place, urls[attempt % len(urls)])
         if not is_open:
-            self.later(DIAL_SECONDS, self._dialled_in_vain, member, attempt)
+            self.later(self.switchboard.dial_seconds, self._dialled_in_vain, member, attempt)
         elif target is None:
             self.later(0.0, self._dialled_in_vain, member, attempt)
         else:
             hello = self.greeting(Purpose.LINK, member)
             self.post(target, target.accept, self, hello, member, attempt)
-            self.later(DIAL_SECONDS, self._dialled_in_vain, member, attempt)
+            self.later(self.switchboard.dial_seconds, self._dialled_in_vain, member, attempt)
 
     def _dialled_in_vain(self, member: int, attempt: int) -> None:
         if self._attempts.get(member) == attempt and member not in self._outgoing:

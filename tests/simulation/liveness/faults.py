@@ -1,0 +1,53 @@
+"""Lasting faults of a minority."""
+
+from __future__ import annotations
+
+import asyncio
+
+from tests.simulation.cluster import Host
+from tests.simulation.liveness.clusters import LivenessCluster
+
+FOREVER_SECONDS = 100_000
+
+
+async def inject(cluster: LivenessCluster, minority: list[Host]) -> None:
+    """Apply the scenario's fault, and return when it has ended."""
+    scenario = cluster.scenario
+    seconds = scenario.seconds if scenario.heals else FOREVER_SECONDS
+    if scenario.fault == "flapping":
+        await _flap(cluster, minority, cluster.loop.now + seconds)
+        return
+    majority = [host for host in cluster.hosts if host not in minority]
+    for host in minority:
+        match scenario.fault:
+            case "partition":
+                cluster.cut(host)
+            case "inbound cut":
+                cluster.cut(host, outbound=False)
+            case "outbound cut":
+                cluster.cut(host, inbound=False)
+            case "partial partition":
+                cluster.cut_partially(host, majority)
+            case "pause":
+                host.pause(seconds)
+            case "stalled disk":
+                host.disk.stalled_until = cluster.loop.now + seconds
+            case "kill":
+                host.kill()
+    await asyncio.sleep(seconds)
+    cluster.heal()
+    for host in minority:
+        if host.life is None:
+            host.boot()
+
+
+async def _flap(cluster: LivenessCluster, minority: list[Host], end: float) -> None:
+    # The first cut outlasts a failover, because a leader that returns in time stays the leader.
+    seconds = cluster.scenario.failover_bound
+    while cluster.loop.now < end:
+        for host in minority:
+            cluster.cut(host)
+        await asyncio.sleep(seconds)
+        cluster.heal()
+        await asyncio.sleep(cluster.rng.uniform(0.1, 3))
+        seconds = cluster.rng.uniform(0.1, 5)

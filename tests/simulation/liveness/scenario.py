@@ -1,0 +1,66 @@
+"""What happens in one seed of the liveness mode."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+
+FAULTS = (
+    "partition",
+    "inbound cut",
+    "outbound cut",
+    "partial partition",
+    "pause",
+    "stalled disk",
+    "flapping",
+    "kill",
+)
+FAULT_SECONDS = {3: 15, 10: 15, 40: 40, 70: 20, 200: 6, 600: 4}
+"""How long a fault lasts, and how often each duration is drawn."""
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """The cluster and its fault; all times are in seconds.
+
+    Attributes:
+        round_trip: Between any two members, or between a replica and its log.
+        sync: The longest time that a healthy disk takes for a sync.
+        hits_leader: Whether the leader, or the replica on duty, is in the faulty minority.
+        heals: Whether the fault ends before the run does.
+        has_slow_link: Whether the minority must then catch up over a slow link.
+    """
+
+    size: int = 3
+    round_trip: float = 0.002
+    sync: float = 0.004
+    fault: str = "partition"
+    seconds: float = 10
+    hits_leader: bool = False
+    heals: bool = True
+    has_slow_link: bool = False
+
+    @classmethod
+    def draw(cls, seed: int) -> Scenario:
+        """Return the scenario of a seed."""
+        rng = random.Random(f"liveness {seed}")
+        return cls(
+            size=rng.choice((3, 3, 3, 5)),
+            round_trip=rng.choice((0.002, 0.02, 0.08, 0.15, 0.3)),
+            sync=rng.choice((0.004, 0.02, 0.1)),
+            fault=rng.choice(FAULTS),
+            seconds=rng.choices(list(FAULT_SECONDS), list(FAULT_SECONDS.values()))[0],
+            hits_leader=rng.random() < 0.5,
+            heals=rng.random() < 0.85,
+            has_slow_link=rng.random() < 0.3,
+        )
+
+    @property
+    def request_bound(self) -> float:
+        """The longest time that a request may take under a healthy leader."""
+        return 0.5 + 4 * (self.round_trip + self.sync)
+
+    @property
+    def failover_bound(self) -> float:
+        """The longest time from the start of a fault until the majority has such a leader."""
+        return 4.5 + 4 * (self.round_trip + self.sync)

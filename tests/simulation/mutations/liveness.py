@@ -1,0 +1,45 @@
+"""Mistakes that lose no data, but keep a healthy majority from serving."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from coordinator.engines.raft.order import READ_RETRY_MS, RaftOrder
+from coordinator.engines.shared.core.progress import EndQuery
+from coordinator.node.faults.comparison import Comparison
+from coordinator.state.machine import membership
+from coordinator.wire.peer import ChainAt
+
+
+def answer_replies(take: Any) -> Any:
+    """A member broadcasts its chain for any report, unless its table shows that it already has."""
+
+    def mutant(self: Comparison, member: int, report: ChainAt) -> None:
+        take(self, member, report)
+        chain = self._machine.chain_at(report.index)
+        if chain is not None and not self._table.knows(self._own, report.index):
+            for other in membership.configured(self._machine.conf_state):
+                if other != self._own:
+                    self._outbox.send_chain(other, ChainAt(report.index, chain))
+
+    return mutant
+
+
+def discard_slow_reads(ask_read_index: Any) -> Any:
+    """A fixed timer replaces the request for a read index, so a slow answer never counts."""
+
+    def mutant(self: RaftOrder) -> Any:
+        if self._replica.now_ms - self._read_sent_ms >= READ_RETRY_MS:
+            self._read_context = b""
+        return ask_read_index(self)
+
+    return mutant
+
+
+def take_over_only_when_idle(lag_ms: Any) -> Any:
+    """A replica with a read in flight never takes over the duties."""
+
+    def mutant(self: EndQuery, now_ms: int) -> int:
+        return 0 if self._in_flight is None else now_ms
+
+    return mutant
