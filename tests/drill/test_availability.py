@@ -12,7 +12,7 @@ import pytest
 from tests.drill.availability.links import Network, Side
 from tests.drill.availability.page import BEGIN, END, PAGE, write_page
 from tests.drill.availability.probes import Probe, has_lost_lock, longest_gap, service
-from tests.drill.availability.results import PRECONDITIONS, verdict
+from tests.drill.availability.results import verdict
 
 
 def measured(system: str, **changes: object) -> dict[str, Any]:
@@ -26,7 +26,7 @@ def measured(system: str, **changes: object) -> dict[str, Any]:
         "gap_s": 1.0,
         "failed_calls": 0,
         "link_lag_p99_ms": 2.0,
-        **dict.fromkeys(PRECONDITIONS, True),
+        "fault_took_effect": True,
         **changes,
     }
 
@@ -95,8 +95,7 @@ def test_what_was_not_measured_does_not_pass() -> None:
     """A missing, aborted or invalid trial fails the drill."""
     assert not verdict([], [])["passed"]
     assert not verdict([measured("coordinator")], ["etcd did not start"])["passed"]
-    for fact in PRECONDITIONS:
-        assert not verdict([measured("coordinator", **{fact: False})], [])["passed"]
+    assert not verdict([measured("coordinator", fault_took_effect=False)], [])["passed"]
 
 
 def test_a_longer_gap_is_reported_and_marked(tmp_path: Path) -> None:

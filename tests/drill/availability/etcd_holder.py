@@ -30,6 +30,7 @@ PINGS = (
     ("grpc.keepalive_timeout_ms", 6000),
     ("grpc.http2.ping_timeout_ms", 6000),
     ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.http2.bdp_probe", 0),  # In Go, an unanswered bandwidth probe ends no connection.
 )
 """Pings are optional in the Go client. Without them, it would never leave a paused member."""
 

@@ -10,7 +10,6 @@ ROUND_TRIPS_MS = (1, 80, 200)
 FAULTS = ("follower-partition", "follower-pause", "leader-partition", "leader-pause")
 FAULT_SECONDS = 60.0
 ROW_KEYS = ("round_trip_ms", "fault", "route")
-PRECONDITIONS = ("holders_on_every_member", "fault_took_effect")
 
 Row = dict[str, Any]
 
@@ -38,7 +37,8 @@ def verdict(measurements: Sequence[Row], errors: Sequence[str]) -> dict[str, Any
         row = rows.setdefault(title, {key: figures.pop(key) for key in ROW_KEYS})
         row[system] = figures
         lost_locks[system] = lost_locks.get(system, 0) + figures["lost_locks"]
-        errors += [f"{system}, {title}: not {fact}" for fact in PRECONDITIONS if not figures[fact]]
+        if not figures["fault_took_effect"]:
+            errors.append(f"{system}, {title}: the faulty member stayed healthy")
     return {
         "rows": list(rows.values()),
         "link_lag_p99_ms": max((row["link_lag_p99_ms"] for row in measurements), default=None),

@@ -23,6 +23,7 @@ HOLDERS: dict[str, Callable[[str, Sequence[int]], Holder]] = {
     "coordinator": SdkHolder,
     "etcd": EtcdHolder,
 }
+ATTEMPTS = 3
 WARM_UP_SECONDS = 1.0
 RENEWAL_SECONDS = DEFAULT_TTL / 3
 
@@ -80,6 +81,14 @@ class Clients:
 
 async def trial(cluster: Cluster, fault: str, seconds: float) -> list[dict[str, Any]]:
     """Keep up a fault for some time, watch as long again, and return a measurement per route."""
+    for _ in range(ATTEMPTS):
+        if measurements := await _attempt(cluster, fault, seconds):
+            return measurements
+    raise RuntimeError("the holders did not stay on their members until the fault")
+
+
+async def _attempt(cluster: Cluster, fault: str, seconds: float) -> list[dict[str, Any]]:
+    """Run a trial; return nothing, without any fault, if a member has lost its holder by then."""
     role, kind = fault.split("-")
     inject = {"partition": cluster.partitioned, "pause": cluster.paused}[kind]
     routes = [
@@ -99,6 +108,8 @@ async def trial(cluster: Cluster, fault: str, seconds: float) -> list[dict[str, 
         await asyncio.sleep(WARM_UP_SECONDS)
         victim = await cluster.member_in_role(role)
         placed = await asyncio.gather(*(clients.is_on_every_member() for clients in routes))
+        if not all(placed):
+            return []
 
         cluster.network.lags.clear()
         start = time.monotonic()
@@ -117,8 +128,7 @@ async def trial(cluster: Cluster, fault: str, seconds: float) -> list[dict[str, 
                 "lost_locks": await clients.lost_locks(),
                 **service(clients.probes, start, end),
                 "link_lag_p99_ms": round(1000 * percentile(cluster.network.lags, 0.99), 1),
-                "holders_on_every_member": is_placed,
                 "fault_took_effect": not stayed_healthy,
             }
-            for clients, is_placed in zip(routes, placed, strict=True)
+            for clients in routes
         ]
