@@ -85,7 +85,7 @@ async def test_a_listing_is_cached_until_it_changes(
         assert await names(socket, statuses=["draining"]) == ["i07"]
         await other.call(ServiceDeregister("default", web, "i00"))
         assert await names(socket) == await names(other) == without[1:]
-    answer = await member.ask("GET", f"/v1/services/{web}/instances")
+    answer = await member.request("GET", f"/v1/services/{web}/instances")
     assert [one["instance"] for one in answer.json["instances"]] == without[1:]
 
 

@@ -199,7 +199,7 @@ BODIES: list[tuple[bytes, str]] = [
 @pytest.mark.parametrize(("body", "field"), BODIES, ids=lambda value: repr(value)[:40])
 async def test_an_invalid_body_gets_400(member: Running, body: bytes, field: str) -> None:
     """A body that is not JSON, or has the wrong shape, gets a 400 that names the field."""
-    answer = await member.ask("POST", "/v1/leases", body, JSON_HEADER)
+    answer = await member.request("POST", "/v1/leases", body, JSON_HEADER)
     assert (answer.status, answer.error["code"]) == (400, "invalid_request")
     assert answer.error["details"] == {"field": field}
 
@@ -207,17 +207,17 @@ async def test_an_invalid_body_gets_400(member: Running, body: bytes, field: str
 async def test_an_invalid_nested_field_is_named_by_its_path(member: Running) -> None:
     """Deep inside a body, the field is named by its path."""
     body = {"success": [{"type": "put", "key": "a"}, {"type": "put", "value": "x"}]}
-    answer = await member.ask("POST", "/v1/kv/txn", body)
+    answer = await member.request("POST", "/v1/kv/txn", body)
     assert answer.error["details"]["field"] == "success[1].put.key"
     body = {"success": [{"type": "fly"}]}
-    answer = await member.ask("POST", "/v1/kv/txn", body)
+    answer = await member.request("POST", "/v1/kv/txn", body)
     assert answer.error["details"]["field"] == "success[0]"
     nested: dict[str, Any] = {"type": "put", "key": "a"}
     for _ in range(300):
         nested = {"type": "txn", "success": [nested]}
-    answer = await member.ask("POST", "/v1/kv/txn", {"success": [nested]})
+    answer = await member.request("POST", "/v1/kv/txn", {"success": [nested]})
     assert answer.status == 400
-    answer = await member.ask(
+    answer = await member.request(
         "POST", "/v1/kv/put", {"key": "a", "value": "%", "encoding": "base64"}
     )
     assert answer.error["details"] == {"field": "value"}
@@ -248,7 +248,7 @@ async def test_an_invalid_path_or_query_gets_400(
     member: Running, method: str, target: str, field: str
 ) -> None:
     """A wrong path or query is a 400 that names the field."""
-    answer = await member.ask(method, target)
+    answer = await member.request(method, target)
     assert (answer.status, answer.error["code"]) == (400, "invalid_request"), answer.body
     assert answer.error["details"] == {"field": field}
 
@@ -256,7 +256,9 @@ async def test_an_invalid_path_or_query_gets_400(
 async def test_a_body_needs_the_json_content_type(member: Running) -> None:
     """A body without the JSON content type is rejected, as a cross-origin form can't set it."""
     for kind in ("text/plain", "application/x-www-form-urlencoded", "multipart/form-data"):
-        answer = await member.ask("POST", "/v1/leases", b'{"ttl_ms":1}', [("content-type", kind)])
+        answer = await member.request(
+            "POST", "/v1/leases", b'{"ttl_ms":1}', [("content-type", kind)]
+        )
         assert answer.error["details"] == {"field": "content-type"}
 
 

@@ -59,12 +59,12 @@ async def test_a_broken_grpc_watch_ends_with_a_status(
     """A gRPC watch stream ends with a status; the connection stays open."""
     breaks_at_poison(monkeypatch, caplog)
     async with running(tmp_path) as member, connected(member.port) as grpc:
-        talk = grpc.talk("/etcdserverpb.Watch/Watch")
-        talk.say(create_request={"key": POISON})
-        assert (await talk.hear()).created
+        stream = grpc.stream("/etcdserverpb.Watch/Watch")
+        stream.send(create_request={"key": POISON})
+        assert (await stream.receive()).created
         await grpc.call("/etcdserverpb.KV/Put", key=POISON, value=b"1")
         with pytest.raises(Refused):
-            await talk.hear()
+            await stream.receive()
         assert (await grpc.call("/etcdserverpb.KV/Range", key=POISON)).count == 1
 
 

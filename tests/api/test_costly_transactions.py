@@ -139,7 +139,7 @@ async def test_a_deeply_nested_transaction_is_answered_or_not_applied(tmp_path, 
         body = {"success": [{"request_txn": body}]}  # type: ignore[dict-item]
     async with running(tmp_path) as member:
         before = member.node.revision
-        answer = await member.ask("POST", "/v3/kv/txn", body)
+        answer = await member.request("POST", "/v3/kv/txn", body)
         assert (answer.status, member.node.revision - before) == (
             (200, 1) if depth < 49 else (400, 0)
         )

@@ -28,28 +28,28 @@ async def spoiled(member: Running) -> None:
 async def test_a_diverged_member_reports_corruption(tmp_path: Path) -> None:
     """Readiness, health, status and alarms name the entry; liveness still passes."""
     async with running(tmp_path) as member, asyncio.timeout(30):
-        assert b"[+]corruption ok\n" in (await member.ask("GET", "/readyz?verbose")).body
+        assert b"[+]corruption ok\n" in (await member.request("GET", "/readyz?verbose")).body
         await spoiled(member)
-        ready = await member.ask("GET", "/readyz")
+        ready = await member.request("GET", "/readyz")
         assert ready.status == 503
         assert b"[-]corruption differs from the majority since entry 7" in ready.body
-        health = await member.ask("GET", "/health")
+        health = await member.request("GET", "/health")
         assert (health.status, "entry 7" in health.json["reason"]) == (503, True)
-        assert (await member.ask("GET", "/livez")).status == 200
-        status = await member.ask("GET", "/v1/cluster/status")
+        assert (await member.request("GET", "/livez")).status == 200
+        status = await member.request("GET", "/v1/cluster/status")
         assert (status.json["differs_from"], status.json["alarms"]) == (ENTRY, ["CORRUPT"])
-        alarms = (await member.ask("GET", "/v1/maintenance/alarms")).json["alarms"]
+        alarms = (await member.request("GET", "/v1/maintenance/alarms")).json["alarms"]
         assert [(one["alarm"], one["index"]) for one in alarms] == [("CORRUPT", ENTRY)]
         assert (
             "coordinator_states_differing 1\n"
-            in (await member.ask("GET", "/metrics")).body.decode()
+            in (await member.request("GET", "/metrics")).body.decode()
         )
 
 
 async def test_a_diverged_member_serves_no_requests(tmp_path: Path) -> None:
     """Open streams end, and no read, write, watch or backup gets anything of its state."""
     async with running(tmp_path) as member, asyncio.timeout(30):
-        assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 200
+        assert (await member.request("PUT", "/v1/kv/a", b"1")).status == 200
         async with member.web_socket() as socket:
             await socket.send(Watch(b"a"))
             await spoiled(member)
@@ -62,24 +62,24 @@ async def test_a_diverged_member_serves_no_requests(tmp_path: Path) -> None:
             ("GET", "/v1/watch?key=a"),
             ("GET", "/v1/sessions"),
         ):
-            answer = await member.ask(method, target, b"2" if method == "PUT" else b"")
+            answer = await member.request(method, target, b"2" if method == "PUT" else b"")
             assert (answer.status, answer.error["code"]) == (503, "unavailable"), target
-        assert (await member.ask("GET", "/v1/maintenance/snapshot")).status >= 400
+        assert (await member.request("GET", "/v1/maintenance/snapshot")).status >= 400
 
 
 async def test_a_diverged_member_rejects_etcd_clients(tmp_path: Path) -> None:
     """A watch of an etcd client ends as retryable, and neither reads nor watches are served."""
     async with running(tmp_path) as member, connected(member.port) as grpc, asyncio.timeout(30):
-        talk = grpc.talk(WATCH)
-        talk.say(create_request={"key": b"a"})
-        assert (await talk.hear()).created
+        stream = grpc.stream(WATCH)
+        stream.send(create_request={"key": b"a"})
+        assert (await stream.receive()).created
         await spoiled(member)
         with pytest.raises(Refused, match="^14: "):
-            await talk.hear()
-        talk = grpc.talk(WATCH)
-        talk.say(create_request={"key": b"a"})
+            await stream.receive()
+        stream = grpc.stream(WATCH)
+        stream.send(create_request={"key": b"a"})
         with pytest.raises(Refused, match="^14: "):
-            await talk.hear()
+            await stream.receive()
         with pytest.raises(Refused, match="^14: "):
             await grpc.call("/etcdserverpb.KV/Range", key=b"a", serializable=True)
 

@@ -58,9 +58,9 @@ async def test_http_counts_by_the_configured_limit(
 ) -> None:
     """A transaction at a raised limit is served, and nothing is built from a longer one."""
     async with running(tmp_path, limits=few(txn_ops=1100)) as member:
-        assert (await member.ask("POST", path, {"success": [op] * 1100})).status == 200
+        assert (await member.request("POST", path, {"success": [op] * 1100})).status == 200
         with counted_calls() as calls:
-            answer = await member.ask("POST", path, {"success": [op] * 1101})
+            answer = await member.request("POST", path, {"success": [op] * 1101})
         assert answer.status == 400
         assert TOO_MANY_OPERATIONS in answer.body.decode()
         assert calls.count(builder) == 0

@@ -68,7 +68,7 @@ async def test_a_leaderless_member_serves_only_serializable_reads(tmp_path: Path
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
-        assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 200
+        assert (await member.request("PUT", "/v1/kv/a", b"1")).status == 200
         cluster.cut_off(name)
         gone = asyncio.Event()
         member.node.cluster.leader_watch.on_lost.append(gone.set)
@@ -77,15 +77,15 @@ async def test_a_leaderless_member_serves_only_serializable_reads(tmp_path: Path
             refused = await socket.call(Hello())
             assert isinstance(refused, Failure)
             assert refused.code == NoLeader.code
-        answer = await member.ask("PUT", "/v1/kv/a", b"2")
+        answer = await member.request("PUT", "/v1/kv/a", b"2")
         assert (answer.status, answer.error["code"]) == (503, NoLeader.code)
-        answer = await member.ask("GET", "/v1/kv/a")
+        answer = await member.request("GET", "/v1/kv/a")
         assert (answer.status, answer.error["code"]) == (503, NoLeader.code)
-        answer = await member.ask("GET", "/v1/kv/a?serializable=true&raw=true")
+        answer = await member.request("GET", "/v1/kv/a?serializable=true&raw=true")
         assert (answer.status, answer.body) == (200, b"1")
         cluster.switchboard.heal_all()
         await until(lambda: member.node.replica.standing.lead != 0)
-        assert (await member.ask("PUT", "/v1/kv/a", b"3")).status == 200
+        assert (await member.request("PUT", "/v1/kv/a", b"3")).status == 200
         async with member.web_socket():
             assert member.serving.websockets
 
@@ -96,7 +96,7 @@ async def test_max_staleness_is_enforced(tmp_path: Path):
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
-        await member.ask("PUT", "/v1/kv/a", b"1")
+        await member.request("PUT", "/v1/kv/a", b"1")
         async with member.web_socket() as socket:
             read = Range(b"a", serializable=True, max_staleness_ms=3_600_000)
             assert await socket.call(read, RangeResult)
@@ -137,20 +137,20 @@ async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
 
             cluster.cut_off(name)
             assert (await until_received("standstill"))["leaderless_ms"] > 0
-            answer = await member.ask("GET", "/v1/kv/a?serializable=true")
+            answer = await member.request("GET", "/v1/kv/a?serializable=true")
             assert int(answer.headers["coordinator-leaderless-ms"]) > 0
             # It may have heard of the other follower a little later than of the leader.
             watch = member.node.cluster.leader_watch
             await until(lambda: len(watch.error.details["silent"]) == 2)
-            refused = await member.ask("GET", "/v1/kv/a")
+            refused = await member.request("GET", "/v1/kv/a")
             assert "this member hears from 1 of 3 voters" in refused.error["message"]
             other = next(one for one in NAMES if one != name)
-            assert (await cluster.members[other].ask("PUT", "/v1/kv/a", b"1")).status == 200
+            assert (await cluster.members[other].request("PUT", "/v1/kv/a", b"1")).status == 200
             cluster.switchboard.heal_all()
             found = [await until_received("standstill", "events") for _ in range(2)]
             assert {"type": "standstill", "leaderless_ms": 0} in found
             assert any(one["type"] == "events" for one in found)
-            answer = await member.ask("GET", "/v1/kv/a")
+            answer = await member.request("GET", "/v1/kv/a")
             assert "coordinator-leaderless-ms" not in answer.headers
         finally:
             writer.close()

@@ -137,11 +137,11 @@ async def test_coredns_resolves_registered_services(tmp_path: Path, repository: 
         running(tmp_path / "data", domains=apis(), dns_zones=("svc.example",)) as member,
         name_server(member, tmp_path, repository) as dns,
     ):
-        session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+        session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
 
         async def register(instance: str, **facts: Any) -> None:
             body = {"session": session, "instance": instance, "port": 80} | facts
-            answer = await member.ask("POST", "/v1/services/orders/instances", body)
+            answer = await member.request("POST", "/v1/services/orders/instances", body)
             assert answer.status == 200
 
         assert await dns.ask("orders.svc.example", "A") == (NXDOMAIN, [])
@@ -182,7 +182,7 @@ async def test_coredns_resolves_registered_services(tmp_path: Path, repository: 
 
         await register("one", address="10.0.0.5", status="draining")
         assert await dns.ask(name, "A") == (0, ["10.0.0.6"])
-        await member.ask("DELETE", f"/v1/sessions/{session}")
+        await member.request("DELETE", f"/v1/sessions/{session}")
         assert await dns.ask(name, "A") == (NXDOMAIN, [])
 
 
@@ -190,14 +190,14 @@ async def test_coredns_works_with_authentication(tmp_path: Path, repository: Pat
     """With authentication on, CoreDNS logs in as a user whose role may read the records."""
     settings: dict[str, Any] = {"dns_zones": ("svc.example",), "password_cost": 10}
     async with running(tmp_path / "data", domains=apis(), **settings) as member:
-        session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+        session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
         body = {"session": session, "address": "10.0.0.5", "port": 80}
-        await member.ask("POST", "/v1/services/orders/instances", body)
+        await member.request("POST", "/v1/services/orders/instances", body)
         place = b"/skydns/example/svc/"
         right = KeyPermission(Access.READ, place, prefix_end(place))
         for name in ("root", "dns"):
             user = {"user": name, "password": "secret"}
-            assert (await member.ask("POST", "/v1/users", user)).status == 201
+            assert (await member.request("POST", "/v1/users", user)).status == 201
         for change in (
             auth.UserGrantRole("root", "root"),
             auth.RoleAdd("dns"),

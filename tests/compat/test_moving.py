@@ -60,9 +60,9 @@ async def contents(grpc: Grpc) -> dict[bytes, tuple[bytes, int]]:
 
 async def copied(grpc: Grpc, key: bytes) -> None:
     """Wait until a key has come."""
-    watch = grpc.talk("/etcdserverpb.Watch/Watch")
-    watch.say(create_request={"key": key, "start_revision": 1})
-    while not (await watch.hear()).events:
+    watch = grpc.stream("/etcdserverpb.Watch/Watch")
+    watch.send(create_request={"key": key, "start_revision": 1})
+    while not (await watch.receive()).events:
         pass
 
 

@@ -79,7 +79,7 @@ async def test_all_protocols_share_a_batch(member: Running, batch_sizes: list[in
             request = METHODS[PUT].request(key=b"b").SerializeToString()
             put: Any = channel.unary_unary(PUT)(request)
             registration = asyncio.ensure_future(
-                member.ask("POST", "/v1/services/orders/instances", instance)
+                member.request("POST", "/v1/services/orders/instances", instance)
             )
         answers = [*(await one.answers(ids)).values(), *(await other.answers(other_ids)).values()]
         assert [type(answer) for answer in answers] == [Result] * 4

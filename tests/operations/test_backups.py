@@ -20,7 +20,7 @@ PATHS = ("/v1/maintenance/snapshot", "/v3/maintenance/snapshot")
 
 async def ask(member: Running, path: str) -> tuple[int, bytes]:
     method = "GET" if path.startswith("/v1") else "POST"
-    answer = await member.ask(method, path, b"" if method == "GET" else b"{}")
+    answer = await member.request(method, path, b"" if method == "GET" else b"{}")
     return answer.status, answer.body
 
 
@@ -55,7 +55,7 @@ async def test_a_backup_to_a_full_disk_fails_at_once(
 
         with monkeypatch.context() as patch:
             patch.setattr(store, "write", write)
-            assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 200
+            assert (await member.request("PUT", "/v1/kv/a", b"1")).status == 200
             for path in PATHS * 2:
                 status, body = await ask(member, path)
                 assert status >= 400

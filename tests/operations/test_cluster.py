@@ -28,7 +28,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 async def test_members_are_added_and_removed_over_http(member: Running) -> None:
     """A learner is added, listed, moved and removed over HTTP; its id is never reused."""
     body: dict[str, Any] = {"peer_urls": [URL + "/"], "name": "second"}
-    added = await member.ask("POST", "/v1/cluster/members", body)
+    added = await member.request("POST", "/v1/cluster/members", body)
     assert added.status == 201
     new = added.json["member"]
     assert new["peer_urls"] == [URL]
@@ -38,23 +38,23 @@ async def test_members_are_added_and_removed_over_http(member: Running) -> None:
     )
     path = f"/v1/cluster/members/{new['member']}"
 
-    again = await member.ask("POST", "/v1/cluster/members", body)
+    again = await member.request("POST", "/v1/cluster/members", body)
     assert (again.status, again.json["error"]["code"]) == (409, "already_exists")
-    early = await member.ask("POST", f"{path}/promote")
+    early = await member.request("POST", f"{path}/promote")
     assert early.status == 409
 
-    moved = await member.ask("PUT", path, {"peer_urls": ["http://127.0.0.1:31998"]})
+    moved = await member.request("PUT", path, {"peer_urls": ["http://127.0.0.1:31998"]})
     assert moved.json["member"]["peer_urls"] == ["http://127.0.0.1:31998"]
-    listed = (await member.ask("GET", "/v1/cluster/members")).json["members"]
+    listed = (await member.request("GET", "/v1/cluster/members")).json["members"]
     assert moved.json["member"] in listed
 
-    removed = await member.ask("DELETE", path)
+    removed = await member.request("DELETE", path)
     assert removed.status == 200
     assert [one["member"] for one in removed.json["members"]] == [f"{member.node.member_id:016x}"]
     for method, target in (("DELETE", path), ("POST", f"{path}/promote")):
-        gone = await member.ask(method, target)
+        gone = await member.request(method, target)
         assert (gone.status, gone.json["error"]["code"]) == (404, "not_found")
-    back = await member.ask("POST", "/v1/cluster/members", body | {"member": new["member"]})
+    back = await member.request("POST", "/v1/cluster/members", body | {"member": new["member"]})
     assert back.json["error"]["details"]["removed"] is True
 
 
@@ -71,7 +71,7 @@ WRONG = [
 async def test_invalid_peer_urls_are_rejected(member: Running, urls: list[str], field: str) -> None:
     """Invalid peer URLs are rejected with the field's name before they reach the log."""
     index = await member.quiet_index()
-    answer = await member.ask("POST", "/v1/cluster/members", {"peer_urls": urls})
+    answer = await member.request("POST", "/v1/cluster/members", {"peer_urls": urls})
     assert answer.status == 400
     assert answer.json["error"]["details"]["field"] == field
     assert member.node.machine.index == index
@@ -80,13 +80,13 @@ async def test_invalid_peer_urls_are_rejected(member: Running, urls: list[str], 
 async def test_the_last_voter_cannot_be_removed(member: Running) -> None:
     """The only voter can neither be removed nor transfer its leadership."""
     path = f"/v1/cluster/members/{member.node.member_id:016x}"
-    answer = await member.ask("DELETE", path)
+    answer = await member.request("DELETE", path)
     assert answer.status == 409
     assert "not enough started members" in answer.json["error"]["message"]
-    moved = await member.ask("POST", "/v1/cluster/move-leader", {})
+    moved = await member.request("POST", "/v1/cluster/move-leader", {})
     assert (moved.status, moved.json["error"]["code"]) == (503, "unavailable")
     itself = {"member": f"{member.node.member_id:016x}"}
-    stays = await member.ask("POST", "/v1/cluster/move-leader", itself)
+    stays = await member.request("POST", "/v1/cluster/move-leader", itself)
     assert stays.json == {"former": itself["member"], "leader": itself["member"]}
 
 

@@ -37,7 +37,7 @@ async def compact(member: Running, client: Client, face: str, revision: int) -> 
         await client.kv.compact(revision, physical=True)
         return
     path = "/v1/kv/compact" if face == "http" else "/v3/kv/compaction"
-    answer = await member.ask("POST", path, {"revision": revision, "physical": True})
+    answer = await member.request("POST", path, {"revision": revision, "physical": True})
     assert answer.status == 200
 
 

@@ -31,7 +31,7 @@ async def test_defragmenting_releases_disk_space(tmp_path: Path, face: str):
                 assert await client.cluster.defragment() > 0
             else:
                 path = "/v1" if face == "http" else "/v3"
-                answer = await member.ask("POST", f"{path}/maintenance/defragment", b"{}")
+                answer = await member.request("POST", f"{path}/maintenance/defragment", b"{}")
                 assert answer.status == 200
             assert os.stat(tmp_path / "state.db").st_size < 1_000_000
             found = await client.kv.get("a")

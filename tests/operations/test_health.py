@@ -17,7 +17,7 @@ from tests.support.waiting import until
 
 
 async def _status(member: Running, target: str) -> int:
-    return (await member.ask("GET", target)).status
+    return (await member.request("GET", target)).status
 
 
 @pytest.mark.asyncio(loop_scope="module")
@@ -38,14 +38,14 @@ async def test_a_probe_can_exclude_alarms(member: Running) -> None:
 async def test_each_health_check_is_served_by_name(member: Running) -> None:
     """Each check can be requested by its own name and by etcd's, under any host name."""
     for path in ("livez/running", "livez/serializable_read", "readyz/leader", "readyz/non_learner"):
-        answer = await member.ask("GET", f"/{path}", b"", [("host", "etcd.somewhere")])
+        answer = await member.request("GET", f"/{path}", b"", [("host", "etcd.somewhere")])
         assert (answer.status, answer.body) == (200, b"ok\n"), path
     assert await _status(member, "/readyz/nothing") == 404
     assert await _status(member, "/livez/leader") == 404
     own = member.node.member_id
     await member.node.execute(AlarmSet(own, "CORRUPT", True))
     try:
-        failed = await member.ask("GET", "/readyz/data_corruption")
+        failed = await member.request("GET", "/readyz/data_corruption")
         assert (failed.status, failed.body) == (503, b"[-]data_corruption failed: CORRUPT alarm\n")
         assert await _status(member, "/readyz") == 503
         assert await _status(member, "/readyz?exclude=data_corruption") == 200
@@ -67,9 +67,9 @@ async def test_the_probe_address_serves_only_health_and_metrics(tmp_path: Path) 
             "/version",
             "/metrics",
         ):
-            assert (await member.ask("GET", path)).status == 200, path
+            assert (await member.request("GET", path)).status == 200, path
         for path in ("/v1/kv/a", "/v3/kv/range", "/", "/metricsx"):
-            answer = await member.ask("GET", path)
+            answer = await member.request("GET", path)
             assert (answer.status, answer.error["code"]) == (404, "not_found"), path
         async with connected(member.port) as grpc:
             await grpc.closed.wait()
@@ -114,9 +114,9 @@ async def test_an_alarm_is_listed_for_the_member_that_has_it(member: Running) ->
     other = member.node.member_id + 1
     await member.node.execute(AlarmSet(other, "NOSPACE", True))
     try:
-        listed = (await member.ask("GET", "/v1/maintenance/alarms")).json["alarms"]
+        listed = (await member.request("GET", "/v1/maintenance/alarms")).json["alarms"]
         assert [one["member"] for one in listed] == [f"{other:016x}"]
-        listed = (await member.ask("POST", "/v3/maintenance/alarm", {"action": "GET"})).json[
+        listed = (await member.request("POST", "/v3/maintenance/alarm", {"action": "GET"})).json[
             "alarms"
         ]
         assert [one["memberID"] for one in listed] == [str(other)]
@@ -129,7 +129,7 @@ async def test_metrics_report_the_log_engine(
     member: Running, request: pytest.FixtureRequest
 ) -> None:
     """Metrics report the engine, reachability, and how much of the log is not applied yet."""
-    text = (await member.ask("GET", "/metrics")).body.decode()
+    text = (await member.request("GET", "/metrics")).body.decode()
     engine = request.config.getoption("engine").partition("-")[0]
     for line in (
         f'coordinator_engine{{engine="{engine}"}} 1',

@@ -95,12 +95,12 @@ async def test_a_team_sees_only_its_namespace(cluster: Guarded, root: Client) ->
         assert names == ["documents", "locks/only", "shop", "shop2"]
         assert [info.name for info in await root.namespaces.list("sh")] == ["shop", "shop2"]
         token = await cluster.token("shop-read")
-        seen = (await cluster.ask("GET", "/v1/namespaces?limit=1", token=token)).json
+        seen = (await cluster.request("GET", "/v1/namespaces?limit=1", token=token)).json
     assert ([info["name"] for info in seen["namespaces"]], seen["next"]) == (["shop"], "")
     assert seen["namespaces"][0]["usage"]["max_bytes"] == 1 << 20
     token = await cluster.token("shop-operator")
     for method in ("PUT", "DELETE"):
-        assert (await cluster.ask(method, "/v1/namespaces/shop", {}, token=token)).status == 403
+        assert (await cluster.request(method, "/v1/namespaces/shop", {}, token=token)).status == 403
 
 
 async def test_bad_names_and_limits_are_refused(cluster: Guarded, root: Client) -> None:
@@ -115,10 +115,10 @@ async def test_bad_names_and_limits_are_refused(cluster: Guarded, root: Client) 
     ):
         with pytest.raises(InvalidRequest):
             await root.namespaces.add(name, **options)
-    assert (await cluster.ask("DELETE", "/v1/namespaces/")).status == 400
-    added = await cluster.ask("PUT", "/v1/namespaces/shop/prod", {"max_objects": 5})
+    assert (await cluster.request("DELETE", "/v1/namespaces/")).status == 400
+    added = await cluster.request("PUT", "/v1/namespaces/shop/prod", {"max_objects": 5})
     assert added.json["prefix"] == "shop%2Fprod/"
-    assert (await cluster.ask("DELETE", "/v1/namespaces/shop/prod")).status == 202
+    assert (await cluster.request("DELETE", "/v1/namespaces/shop/prod")).status == 202
 
 
 async def test_a_removal_cancels_a_running_job(root: Client) -> None:
@@ -235,7 +235,7 @@ async def test_every_read_works_during_a_removal(
             if isinstance(answer, Exception) and not isinstance(answer, NotFound)
         }
         for path in ("/metrics", "/v1/cluster/largest", "/v1/cluster/findings"):
-            assert (await cluster.ask("GET", path)).status == 200
+            assert (await cluster.request("GET", path)).status == 200
         allowed[0] = 1
         await until(lambda: not allowed[0] or not cluster.member.node.machine.removing)
     assert not failed
@@ -248,11 +248,11 @@ async def test_only_readers_of_the_cluster_get_names_in_metrics(
     await root.quotas.set(namespace="shop", max_objects=4)
     await root.kv.put("shop/a", "1")
     await root.kv.put("shop2/a", "1" * 100)
-    public = (await cluster.ask("GET", "/metrics", token="")).body.decode()
+    public = (await cluster.request("GET", "/metrics", token="")).body.decode()
     assert "shop" not in public
     assert 'coordinator_usage_objects{kind="keys"} 2' in public
     assert 'coordinator_quota_fullest_ratio{scope="namespace"} 0.25' in public
-    named = (await cluster.ask("GET", "/v1/cluster/largest?count=1")).body.decode()
+    named = (await cluster.request("GET", "/v1/cluster/largest?count=1")).body.decode()
     assert 'coordinator_namespace_objects{namespace="shop",kind="keys"} 1' in named
     assert 'coordinator_namespace_objects{namespace="shop2",kind="keys"} 1' in named
     assert 'coordinator_namespace_max_objects{namespace="shop"} 4' in named

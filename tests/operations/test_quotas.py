@@ -18,29 +18,37 @@ ANY_PORT = ("http://127.0.0.1:0",)
 
 async def test_a_team_sees_its_own_usage_and_sets_no_quota(tmp_path: Path):
     """``quota:read`` shows a namespace and its prefixes; the right to read keys shows theirs."""
-    async with guarded(tmp_path, domains=apis(), listen_peer_urls=ANY_PORT) as house:
+    async with guarded(tmp_path, domains=apis(), listen_peer_urls=ANY_PORT) as auth_server:
         for namespace, prefix in (("shop", ""), ("pay", ""), ("shop", "shop/"), ("", "app/")):
             body: Any = {"prefix": prefix, "max_bytes": 1}
-            answer = await house.ask("PUT", f"/v1/quotas?namespace={namespace}", body)
+            answer = await auth_server.request("PUT", f"/v1/quotas?namespace={namespace}", body)
             assert answer.status == 200, answer.body
-        await house.add_user("ana", {"domain": {"action": "quota:read", "namespace": "shop"}})
-        await house.add_user("bob", KEYS)
-        ana, bob = await house.token("ana"), await house.token("bob")
+        await auth_server.add_user("ana", {"domain": {"action": "quota:read", "namespace": "shop"}})
+        await auth_server.add_user("bob", KEYS)
+        ana, bob = await auth_server.token("ana"), await auth_server.token("bob")
 
         async def seen(token: str, query: str = "") -> Any:
-            listed = (await house.ask("GET", f"/v1/quotas{query}", token=token)).json
+            listed = (await auth_server.request("GET", f"/v1/quotas{query}", token=token)).json
             names = [each["namespace"] for each in listed["namespaces"]]
             return names + [each["prefix"] for each in listed["prefixes"]]
 
-        assert await seen(house.root) == ["pay", "shop", "app/", "shop/"]
-        assert await seen(house.root, "?namespace=shop") == await seen(ana) == ["shop", "shop/"]
+        assert await seen(auth_server.root) == ["pay", "shop", "app/", "shop/"]
+        assert (
+            await seen(auth_server.root, "?namespace=shop") == await seen(ana) == ["shop", "shop/"]
+        )
         assert await seen(bob) == ["app/"]
         for method, namespace in (("GET", "pay"), ("GET", "none"), ("DELETE", "shop")):
-            answer = await house.ask(method, f"/v1/quotas?namespace={namespace}", token=ana)
+            answer = await auth_server.request(
+                method, f"/v1/quotas?namespace={namespace}", token=ana
+            )
             assert answer.status == 403
-        assert (await house.ask("PUT", "/v1/quotas?namespace=shop", {}, token=ana)).status == 403
+        assert (
+            await auth_server.request("PUT", "/v1/quotas?namespace=shop", {}, token=ana)
+        ).status == 403
 
-        puts = [await house.ask("PUT", f"/v1/kv/app/{key}", b"x", token=bob) for key in "ab"]
+        puts = [
+            await auth_server.request("PUT", f"/v1/kv/app/{key}", b"x", token=bob) for key in "ab"
+        ]
         assert [each.status for each in puts] == [200, 507]
         for method, query, body in (
             ("PUT", "", {}),
@@ -48,7 +56,9 @@ async def test_a_team_sees_its_own_usage_and_sets_no_quota(tmp_path: Path):
             ("PUT", "?namespace=shop", {"max_bytes": -1}),
             ("DELETE", "?namespace=shop&prefix=shop/", b""),
         ):
-            assert (await house.ask(method, f"/v1/quotas{query}", body)).status == 400, body
+            assert (await auth_server.request(method, f"/v1/quotas{query}", body)).status == 400, (
+                body
+            )
 
 
 async def test_the_sdk_reads_all_pages(tmp_path: Path):

@@ -18,7 +18,7 @@ async def test_streams_are_listed_with_their_lag(tmp_path: Path) -> None:
             await other.call(Watch(b"b", b"c"))
             await other.call(ClusterWatch())
             for value in (b"1", b"2", b"3"):
-                await member.ask("PUT", "/v1/kv/a", value)
+                await member.request("PUT", "/v1/kv/a", value)
             await one.stream_item(WatchEvents)
             listed = await one.call(StreamList(), StreamListResult)
             assert (listed.total, listed.others) == (3, 0)

@@ -61,11 +61,11 @@ async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     """With authentication on, anonymous callers are rejected on every route and operation that is
     not listed as open."""
     async with serving(size, tmp_path, password_cost=COST) as members:
-        *others, house = await guard(members)
-        walk = Walk((await house.member.ask("GET", "/openapi.json")).json)
+        *others, auth_server = await guard(members)
+        walk = Walk((await auth_server.member.request("GET", "/openapi.json")).json)
         assert len(guarded_routes(walk)) > 70
         for route in guarded_routes(walk):
-            for each in (*others, house):
+            for each in (*others, auth_server):
                 assert (await asked(each, route, ""))[0] == 401, route
         for member in members:
             async with Guarded(member, "").socket() as socket:
@@ -84,39 +84,39 @@ async def test_revoked_credentials_are_invalid(size: int, tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both
     with their user, even if a later user has the same name."""
     async with serving(size, tmp_path, password_cost=COST) as members:
-        houses = await guard(members)
-        house = houses[-1]
+        auth_servers = await guard(members)
+        auth_server = auth_servers[-1]
 
         async def is_good(token: str) -> bool:
             statuses = [
-                (await each.ask(method, "/v1/kv/app/a", body, token=token)).status
-                for each in houses
+                (await each.request(method, "/v1/kv/app/a", body, token=token)).status
+                for each in auth_servers
                 for method, body in (("PUT", b"1"), ("GET", b""))
             ]
             assert {*statuses} == {200} or {*statuses} <= {401, 403}, statuses
             return statuses[0] == 200
 
-        await house.add_user("ana", KEYS)
+        await auth_server.add_user("ana", KEYS)
         for end in ("logout", "password", "key", "user"):
-            token, other = await house.token("ana"), await house.token("ana")
-            made = (await house.ask("POST", "/v1/api-keys", {"user": "ana"})).json
+            token, other = await auth_server.token("ana"), await auth_server.token("ana")
+            made = (await auth_server.request("POST", "/v1/api-keys", {"user": "ana"})).json
             proofs = (token, other, made["secret"])
             assert all([await is_good(one) for one in proofs])
             if end == "logout":
-                await house.ask("POST", "/v1/auth/logout", token=token)
+                await auth_server.request("POST", "/v1/auth/logout", token=token)
                 valid = [False, True, True]
             elif end == "password":
-                await house.ask("PUT", "/v1/users/ana/password", {"password": PASSWORD})
+                await auth_server.request("PUT", "/v1/users/ana/password", {"password": PASSWORD})
                 valid = [False, False, True]
             elif end == "key":
-                await house.ask("DELETE", f"/v1/api-keys/{made['key']}")
+                await auth_server.request("DELETE", f"/v1/api-keys/{made['key']}")
                 valid = [True, True, False]
             else:
-                await house.ask("DELETE", "/v1/users/ana")
+                await auth_server.request("DELETE", "/v1/users/ana")
                 valid = [False, False, False]
             assert [await is_good(one) for one in proofs] == valid, end
         # Another one comes, by the same name and with the same rights.
-        await house.ask("POST", "/v1/users", {"user": "ana", "password": PASSWORD})
-        await house.ask("PUT", "/v1/users/ana/roles/ana")
-        assert await is_good(await house.token("ana"))
+        await auth_server.request("POST", "/v1/users", {"user": "ana", "password": PASSWORD})
+        await auth_server.request("PUT", "/v1/users/ana/roles/ana")
+        assert await is_good(await auth_server.token("ana"))
         assert not any([await is_good(one) for one in proofs])

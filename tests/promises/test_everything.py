@@ -32,10 +32,10 @@ async def test_bad_input_never_reaches_the_log(size: int, tmp_path: Path):
     unchanged."""
     async with serving(size, tmp_path) as members:
         leader = members[-1]
-        assert (await leader.ask("PUT", "/v1/kv/good", b"v")).status == 200
+        assert (await leader.request("PUT", "/v1/kv/good", b"v")).status == 200
         before = leader.node.replica.standing.last_index
         for member, (method, target, body, field) in product(members, BAD):
-            answer = await member.ask(method, target, body)
+            answer = await member.request(method, target, body)
             assert 400 <= answer.status < 500, (target, answer.body)
             assert field in str(answer.error["details"].get("field", "")), answer.body
             assert answer.error["message"]

@@ -86,7 +86,7 @@ async def test_a_backup_holds_every_acknowledged_write(tmp_path: Path):
         await until(lambda: bool(cluster.leader()))
         name = cluster.leader()
         cluster.cut_off(name)
-        answer = await cluster.members[name].ask("GET", "/v1/maintenance/snapshot")
+        answer = await cluster.members[name].request("GET", "/v1/maintenance/snapshot")
         assert (answer.status, answer.error["code"]) == (503, NoLeader.code)
 
 

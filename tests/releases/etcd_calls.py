@@ -65,12 +65,12 @@ async def call_all(port: int, format: int) -> list[Any]:
     transcript: list[Any] = []
     async with connected(port) as grpc:
         for name, fields in (*CALLS, *later):
-            talk = grpc.talk(f"/etcdserverpb.{name}")
-            talk.say(**fields, last=True)
+            stream = grpc.stream(f"/etcdserverpb.{name}")
+            stream.send(**fields, last=True)
             answers: list[Any] = [name]
             try:
                 while True:
-                    answer = MessageToDict(await talk.hear(), preserving_proto_field_name=True)
+                    answer = MessageToDict(await stream.receive(), preserving_proto_field_name=True)
                     answers.append(answer)
             except StopAsyncIteration:
                 transcript.append(answers)

@@ -173,9 +173,9 @@ async def test_pieces_mean_the_same_as_their_message() -> None:
 async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:
     """Calls start a share at a time and in order, while a stream of renewals is served."""
     async with connected(member.port) as busy, connected(member.port) as other:
-        renewals = busy.talk(KEEPALIVE)
-        renewals.say(ID=7)
-        await renewals.hear()
+        renewals = busy.stream(KEEPALIVE)
+        renewals.send(ID=7)
+        await renewals.receive()
         before, streams, data = member.node.revision, range(3, 3 + 2 * BURST, 2), b""
         message = METHODS[PUT].request(key=b"order").SerializeToString()
         for stream in streams:
@@ -183,8 +183,8 @@ async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:
             body = len(message).to_bytes(5, "big") + message
             data += frames.frame(frames.DATA, frames.END_STREAM, stream, body)
         busy.writer.write(data)
-        renewals.say(ID=7)
-        await renewals.hear()
+        renewals.send(ID=7)
+        await renewals.receive()
         assert (await other.call(PUT, key=b"other")).header.revision <= before + FEW + 1
         pending = member.node.cluster.pending_commands()
         shares.give()
@@ -197,9 +197,9 @@ async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:
 async def test_many_grpc_renewals_go_first(member: Running, shares: Shares) -> None:
     """A client renews all its leases at once: those beyond a share are first in the next one."""
     async with connected(member.port) as busy:
-        renewals = busy.talk(KEEPALIVE)
-        renewals.say(ID=7)
-        await renewals.hear()
+        renewals = busy.stream(KEEPALIVE)
+        renewals.send(ID=7)
+        await renewals.receive()
 
         def data_frame(path: str, flags: int, stream: int, **fields: Any) -> bytes:
             message = METHODS[path].request(**fields).SerializeToString()
@@ -211,12 +211,12 @@ async def test_many_grpc_renewals_go_first(member: Running, shares: Shares) -> N
             data += frames.frame(frames.HEADERS, frames.END_HEADERS, stream, busy.headers(PUT))
             data += data_frame(PUT, frames.END_STREAM, stream, key=b"behind")
         for lease in leases:
-            data += data_frame(KEEPALIVE, 0, renewals.stream, ID=lease)
+            data += data_frame(KEEPALIVE, 0, renewals.id, ID=lease)
         busy.writer.write(data)
-        heard = [(await renewals.hear()).ID for _ in range(SHARE)]
+        heard = [(await renewals.receive()).ID for _ in range(SHARE)]
         shares.give()
         async with asyncio.timeout(5):
-            heard += [(await renewals.hear()).ID for _ in leases[SHARE:]]
+            heard += [(await renewals.receive()).ID for _ in leases[SHARE:]]
     assert heard == leases
 
 

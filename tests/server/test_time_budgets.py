@@ -23,14 +23,14 @@ def slow_member(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_reauthorization_pauses_between_the_streams_of_a_connection(tmp_path: Path) -> None:
     """All streams of a deleted user end, but not in one turn."""
-    async with guarded(tmp_path) as house:
-        await house.add_user("ana", KEYS)
-        async with house.socket("ana") as socket:
+    async with guarded(tmp_path) as auth_server:
+        await auth_server.add_user("ana", KEYS)
+        async with auth_server.socket("ana") as socket:
             await socket.answers(await socket.send(*[Watch(b"app/")] * 5))
-            (connection,) = house.member.serving.websockets
-            reauthorizer = house.member.serving.reauthorizer
+            (connection,) = auth_server.member.serving.websockets
+            reauthorizer = auth_server.member.serving.reauthorizer
             await until(lambda: not reauthorizer._is_scheduled)
-            house.member.node.machine.auth.user_delete("ana")
+            auth_server.member.node.machine.auth.user_delete("ana")
             reauthorizer.tick()
             assert len(connection.streams) == 4
             await until(lambda: not connection.streams)

@@ -77,13 +77,13 @@ class Together:
 async def guard(members: Iterable[Running]) -> list[Guarded]:
     """Turn authentication on; return each member with root's login."""
     members = list(members)
-    initialized = await members[0].ask("POST", "/v1/auth/init", {"password": PASSWORD})
+    initialized = await members[0].request("POST", "/v1/auth/init", {"password": PASSWORD})
     assert initialized.status == 200, initialized.body
     root = await Guarded(members[0], "").token("root")
-    houses = [Guarded(member, root) for member in members]
-    for house in houses:
-        assert (await house.ask("GET", "/v1/auth/status")).json["enabled"]
-    return houses
+    auth_servers = [Guarded(member, root) for member in members]
+    for auth_server in auth_servers:
+        assert (await auth_server.request("GET", "/v1/auth/status")).json["enabled"]
+    return auth_servers
 
 
 async def _run(

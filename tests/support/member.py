@@ -94,7 +94,7 @@ class Running:
             with contextlib.suppress(ConnectionError, ssl.SSLError):
                 await writer.wait_closed()
 
-    async def ask(
+    async def request(
         self,
         method: str,
         target: str,
@@ -103,7 +103,7 @@ class Running:
     ) -> Answer:
         """Make one HTTP request on a connection of its own."""
         async with self.raw() as raw:
-            return await raw.ask(method, target, body, [*self._credential(), *headers])
+            return await raw.request(method, target, body, [*self._credential(), *headers])
 
     @contextlib.asynccontextmanager
     async def web_socket(

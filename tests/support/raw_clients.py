@@ -47,7 +47,7 @@ class Raw:
         """Send bytes."""
         self.writer.write(data)
 
-    async def ask(
+    async def request(
         self,
         method: str,
         target: str,

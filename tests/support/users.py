@@ -28,22 +28,22 @@ class Guarded:
         self.member = member
         self.root = root
 
-    async def ask(
+    async def request(
         self, method: str, target: str, body: Any = b"", *, token: str | None = None, **more: Any
     ) -> Answer:
         """Make a request as root, or with another token; an empty one is none."""
         token = self.root if token is None else token
         headers = [("authorization", f"Bearer {token}")] if token else []
-        return await self.member.ask(method, target, body, [*headers, *more.get("headers", ())])
+        return await self.member.request(method, target, body, [*headers, *more.get("headers", ())])
 
     async def add_user(self, user: str, *rights: dict[str, Any], **fields: Any) -> None:
         """Add a user with a role of the same name that allows something."""
         body = {"user": user, "password": PASSWORD} | fields
-        assert (await self.ask("POST", "/v1/users", body)).status == 201
-        assert (await self.ask("POST", "/v1/roles", {"role": user})).status == 201
-        assert (await self.ask("PUT", f"/v1/users/{user}/roles/{user}")).status == 200
+        assert (await self.request("POST", "/v1/users", body)).status == 201
+        assert (await self.request("POST", "/v1/roles", {"role": user})).status == 201
+        assert (await self.request("PUT", f"/v1/users/{user}/roles/{user}")).status == 200
         for right in rights:
-            assert (await self.ask("POST", f"/v1/roles/{user}/grant", right)).status == 200
+            assert (await self.request("POST", f"/v1/roles/{user}/grant", right)).status == 200
 
     async def token(self, user: str, password: str = PASSWORD) -> str:
         """Log in; return the token."""
@@ -55,7 +55,7 @@ class Guarded:
     async def login(self, user: str, password: str = PASSWORD, **fields: Any) -> Answer:
         """Try to log in."""
         body = {"user": user, "password": password} | fields
-        return await self.member.ask("POST", "/v1/auth/login", body)
+        return await self.member.request("POST", "/v1/auth/login", body)
 
     @contextlib.asynccontextmanager
     async def socket(self, user: str = "root") -> AsyncIterator[Socket]:
@@ -71,7 +71,7 @@ async def guarded(folder: Path, **settings: Any) -> AsyncIterator[Guarded]:
     """Run a member, make root and turn authentication on."""
     settings.setdefault("password_cost", COST)
     async with running(folder, **settings) as member:
-        initialized = await member.ask("POST", "/v1/auth/init", {"password": PASSWORD})
+        initialized = await member.request("POST", "/v1/auth/init", {"password": PASSWORD})
         assert initialized.status == 200, initialized.body
         one = Guarded(member, "")
         one.root = await one.token("root")

@@ -24,7 +24,7 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 async def test_the_document_lists_domains_before_operator_groups(member: Running) -> None:
     """Domains are listed before the groups for operators, and none is missing."""
-    described = (await member.ask("GET", "/openapi.json")).json
+    described = (await member.request("GET", "/openapi.json")).json
     tags = [tag["name"] for tag in described["tags"]]
     used = {one["tags"][0] for path in described["paths"].values() for one in path.values()}
     assert set(tags) == used
@@ -33,7 +33,7 @@ async def test_the_document_lists_domains_before_operator_groups(member: Running
 
 async def test_the_document_says_what_needs_a_credential(member: Running) -> None:
     """Operations take a bearer token, except probes and those for obtaining one."""
-    described = (await member.ask("GET", "/openapi.json")).json
+    described = (await member.request("GET", "/openapi.json")).json
     assert described["components"]["securitySchemes"]["bearer"]["scheme"] == "bearer"
     paths = described["paths"]
     assert {"bearer": []} in paths["/v1/kv/put"]["post"]["security"]
@@ -43,7 +43,7 @@ async def test_the_document_says_what_needs_a_credential(member: Running) -> Non
 
 async def test_the_explorer_runs_no_foreign_script(member: Running) -> None:
     """The page at `/docs` is served, and may load nothing but the member's own files."""
-    answer = await member.ask("GET", "/docs")
+    answer = await member.request("GET", "/docs")
     assert answer.status == 200
     policy = answer.headers["content-security-policy"]
     assert "default-src 'none'; script-src 'self';" in policy
@@ -51,5 +51,5 @@ async def test_the_explorer_runs_no_foreign_script(member: Running) -> None:
     assert folder is not None
     is_built = (folder / "docs.html").is_file()
     assert (b"HTTP API" in answer.body) == is_built  # else the page that says what to do
-    overview = (await member.ask("GET", "/")).headers["content-security-policy"]
+    overview = (await member.request("GET", "/")).headers["content-security-policy"]
     assert "unsafe-inline" not in overview

@@ -49,7 +49,7 @@ async def publish(member: Running, topic: str, *payloads: int) -> None:
     """Publish messages."""
     for payload in payloads:
         body = {"payload": str(payload)}
-        assert (await member.ask("POST", f"/v1/topics/{topic}/messages", body)).status == 201
+        assert (await member.request("POST", f"/v1/topics/{topic}/messages", body)).status == 201
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ async def test_a_watch_resumes_after_the_last_revision(member: Running) -> None:
     seen = []
     for number in range(4):
         if number:
-            await member.ask("PUT", "/v1/kv/state", str(number).encode())
+            await member.request("PUT", "/v1/kv/state", str(number).encode())
             for item in await browser.read(1):
                 seen += [one["kv"]["value"] for one in item["events"]]
         else:
@@ -104,20 +104,20 @@ async def test_a_watch_resumes_after_the_last_revision(member: Running) -> None:
 async def test_service_and_election_streams_resume_or_resync(member: Running) -> None:
     """Service and election streams resume with the changes they missed, or restart with the current
     state if that history is compacted."""
-    session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+    session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     services = Browser(member, "/v1/services/watch?service=web")
     election = Browser(member, "/v1/elections/boss/observe")
     assert [one["type"] for one in await services.read(1)] == ["snapshot"]
     assert [one["kind"] for one in await election.read(1)] == ["vacant"]
     body = {"session": session, "instance": "1", "address": "a", "port": 1}
-    await member.ask("POST", "/v1/services/web/instances", body)
-    await member.ask("POST", "/v1/elections/boss/campaign", {"session": session, "owner": "me"})
+    await member.request("POST", "/v1/services/web/instances", body)
+    await member.request("POST", "/v1/elections/boss/campaign", {"session": session, "owner": "me"})
     (change,) = await services.read(1)
     assert (change["type"], len(change["changed"])) == ("change", 1)
     assert [one["kind"] for one in await election.read(1)] == ["elected"]
     for _ in range(2):
-        await member.ask("PUT", "/v1/kv/more", b"")
-    await member.ask("POST", "/v1/kv/compact", {"revision": member.node.revision})
+        await member.request("PUT", "/v1/kv/more", b"")
+    await member.request("POST", "/v1/kv/compact", {"revision": member.node.revision})
     (snapshot,) = await services.read(1)
     assert (snapshot["type"], len(snapshot["instances"])) == ("snapshot", 1)
     assert [one["leader"]["owner"] for one in await election.read(1)] == ["me"]

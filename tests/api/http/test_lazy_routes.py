@@ -60,14 +60,14 @@ def described(router: LazyRouter) -> list[str | None]:
 
 async def test_a_request_registers_only_its_own_route(member: Running, router: LazyRouter) -> None:
     """A request registers its route; a wrong method or a nearly matching path does not."""
-    refused = await member.ask("DELETE", "/v1/lazy/a")
+    refused = await member.request("DELETE", "/v1/lazy/a")
     assert (refused.status, refused.headers["allow"]) == (405, "GET, HEAD, PUT")
-    assert (await member.ask("GET", "/v1/lazy/a/b/c")).status == 404
+    assert (await member.request("GET", "/v1/lazy/a/b/c")).status == 404
     assert described(router) == []
-    assert (await member.ask("GET", "/v1/lazy/a%2Fparts%2Fb?count=2")).body == b"a/parts/b" * 2
+    assert (await member.request("GET", "/v1/lazy/a%2Fparts%2Fb?count=2")).body == b"a/parts/b" * 2
     assert described(router) == ["lazy_get"]
-    assert (await member.ask("GET", "/v1/lazy/a?cuont=2")).status == 400
-    assert (await member.ask("HEAD", "/v1/lazy/a/parts/b")).headers["content-length"] == "3"
+    assert (await member.request("GET", "/v1/lazy/a?cuont=2")).status == 400
+    assert (await member.request("HEAD", "/v1/lazy/a/parts/b")).headers["content-length"] == "3"
     assert described(router) == ["lazy_get", "lazy_part"]
 
 
@@ -83,9 +83,9 @@ async def test_building_the_openapi_document_blocks_no_request(
         return get_openapi(**options)
 
     monkeypatch.setattr(description, "get_openapi", write)
-    asked = [asyncio.create_task(member.ask("GET", "/openapi.json")) for _ in range(3)]
+    asked = [asyncio.create_task(member.request("GET", "/openapi.json")) for _ in range(3)]
     assert await asyncio.to_thread(began.wait, 30)
-    assert (await member.ask("GET", "/livez")).status == 200
+    assert (await member.request("GET", "/livez")).status == 200
     may_end.set()
     answers = await asyncio.gather(*asked)
     assert {answer.body for answer in answers} == {answers[0].body}

@@ -38,7 +38,7 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 async def ask(member: Running, method: str, target: str, body: Any = b"") -> Any:
     """Make a request that is served; gives the answer."""
-    answer = await member.ask(method, f"/v1/{target}", body)
+    answer = await member.request(method, f"/v1/{target}", body)
     assert answer.status in (200, 201), answer.body
     return answer.json
 
@@ -109,7 +109,7 @@ async def test_an_unknown_parameter_is_rejected_with_a_suggestion(
     upgrade = [("connection", "Upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13")]
     upgrade.append(("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="))
     headers = upgrade if target.startswith("ws") else []
-    answer = await member.ask(method, f"/v1/{target}", b"", headers)
+    answer = await member.request(method, f"/v1/{target}", b"", headers)
     assert answer.status == 400
     assert words in answer.body.decode()
     if not headers:
@@ -118,13 +118,13 @@ async def test_an_unknown_parameter_is_rejected_with_a_suggestion(
 
 async def test_every_route_rejects_unknown_parameters(member: Running) -> None:
     """No documented route ignores an unknown parameter, except those that begin with _."""
-    document = (await member.ask("GET", "/openapi.json")).json
+    document = (await member.request("GET", "/openapi.json")).json
     paths = {path: found for path, found in document["paths"].items() if path.startswith("/v1/")}
     assert len(paths) > 50
     for path, operations in paths.items():
         for method in operations:
             target = path.replace("{", "").replace("}", "")
-            answer = await member.ask(method.upper(), f"{target}?_ts=1&nobody-knows=1")
+            answer = await member.request(method.upper(), f"{target}?_ts=1&nobody-knows=1")
             assert answer.status == 400, target
             assert answer.error["details"]["field"] == "nobody-knows", target
-    assert (await member.ask("GET", "/v1/kv?_=17&_ts=1")).status == 200
+    assert (await member.request("GET", "/v1/kv?_=17&_ts=1")).status == 200

@@ -73,11 +73,11 @@ async def test_a_sampled_trace_appears_in_the_log_and_in_blame(member: Running) 
     try:
         for parent in ("", f"{PARENT[:-2]}00", PARENT):
             headers = [("traceparent", parent)] if parent else []
-            answer = await member.ask("PUT", "/v1/kv/traced", b"1", headers)
+            answer = await member.request("PUT", "/v1/kv/traced", b"1", headers)
             assert answer.status == 200
         wrong = [("traceparent", PARENT)]
-        assert (await member.ask("GET", "/v1/kv/nobody", headers=wrong)).status == 404
-        assert (await member.ask("GET", "/v1/sessions?limit=x", headers=wrong)).status == 400
+        assert (await member.request("GET", "/v1/kv/nobody", headers=wrong)).status == 404
+        assert (await member.request("GET", "/v1/sessions?limit=x", headers=wrong)).status == 400
     finally:
         logger.removeHandler(lines)
         logger.setLevel(level)
@@ -86,7 +86,7 @@ async def test_a_sampled_trace_appears_in_the_log_and_in_blame(member: Running) 
     assert (line["trace_id"], line["span_id"]) == (TRACE_ID, SPAN_ID)
     assert (line["operation"], line["status"]) == ("kv_put_raw", 200)
     assert "traced" not in str(line["message"])
-    blamed = (await member.ask("GET", "/v1/cluster/blame?key=traced")).json
+    blamed = (await member.request("GET", "/v1/cluster/blame?key=traced")).json
     assert blamed["lines"][0]["trace"] == PARENT
 
 
@@ -97,7 +97,7 @@ async def test_a_traced_request_is_a_span(member: Running, monkeypatch: pytest.M
     provider.add_span_processor(SimpleSpanProcessor(spans))
     monkeypatch.setattr(trace, "get_tracer_provider", lambda: provider)
     headers = [("traceparent", PARENT)]
-    assert (await member.ask("GET", "/v1/kv/nobody", headers=headers)).status == 404
+    assert (await member.request("GET", "/v1/kv/nobody", headers=headers)).status == 404
     (span,) = [one for one in spans.get_finished_spans() if one.kind is trace.SpanKind.SERVER]
     assert span.parent is not None
     assert (f"{span.parent.trace_id:032x}", f"{span.parent.span_id:016x}") == (TRACE_ID, SPAN_ID)

@@ -42,7 +42,9 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 async def session(member: Any, **options: Any) -> str:
     """Open a session."""
-    return (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000}, **options)).json["session"]
+    return (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000}, **options)).json[
+        "session"
+    ]
 
 
 class Contest:
@@ -64,7 +66,7 @@ class Contest:
 
     async def ask(self, member: Any = None, **fields: Any) -> Answer:
         """Wait for the grant."""
-        return await (member or self.member).ask("POST", self.target, self.body(**fields))
+        return await (member or self.member).request("POST", self.target, self.body(**fields))
 
     async def queued(self, member: Any = None, **fields: Any) -> asyncio.Task[Answer]:
         """Begin to wait, and return once the ticket is queued."""
@@ -76,13 +78,13 @@ class Contest:
         """Wait until the queue has a length."""
 
         async def is_so() -> bool:
-            return (await self.member.ask("GET", self.path)).json.get("waiting") == count
+            return (await self.member.request("GET", self.path)).json.get("waiting") == count
 
         await poll(is_so, interval=0.005)
 
     async def end(self, session: str) -> None:
         """Close a session."""
-        assert (await self.member.ask("DELETE", f"/v1/sessions/{session}")).status == 200
+        assert (await self.member.request("DELETE", f"/v1/sessions/{session}")).status == 200
 
 
 async def hang_up_in_flight(member: Running, kind: type, target: str, body: Any) -> None:
@@ -90,7 +92,7 @@ async def hang_up_in_flight(member: Running, kind: type, target: str, body: Any)
     table, held = member.serving.dispatcher.table, list[Any]()
     serve = table[kind]
     table[kind] = lambda *arguments: held.append(arguments)
-    task = asyncio.create_task(member.ask("POST", target, body))
+    task = asyncio.create_task(member.request("POST", target, body))
     await until(lambda: held)
     table[kind] = serve
     task.cancel()
@@ -110,7 +112,7 @@ async def test_success_means_granted(member: Running, domain, verb, fields) -> N
         assert (late.status, late.error["code"]) == (408, "acquire_timeout")
 
     task = await contest.queued(ticket="mine")
-    await member.ask("POST", f"{contest.path}/cancel", {"ticket": "mine"})
+    await member.request("POST", f"{contest.path}/cancel", {"ticket": "mine"})
     assert (await task).status == 409
 
     doomed = await session(member)
@@ -135,7 +137,7 @@ async def test_a_grant_that_races_with_a_hang_up_is_released(member: Running) ->
     before = member.node.revision
     await hang_up_in_flight(member, LockAcquire, "/v1/locks/race/acquire/wait", body)
     assert member.node.revision == before + 2
-    assert (await member.ask("GET", "/v1/locks/race")).json["holder"] is None
+    assert (await member.request("GET", "/v1/locks/race")).json["holder"] is None
 
 
 async def test_a_named_ticket_survives_a_broken_connection(member: Running) -> None:
@@ -161,7 +163,7 @@ async def test_limits_and_shutdown_leave_no_ticket(tmp_path: Path) -> None:
         member.server.stop()
         assert (await task).error["code"] == "stopping"
     async with running(tmp_path, domains=apis()) as member:
-        assert (await member.ask("GET", "/v1/locks/a")).json["waiting"] == 0
+        assert (await member.request("GET", "/v1/locks/a")).json["waiting"] == 0
 
 
 @pytest.mark.slow
@@ -188,15 +190,15 @@ async def test_waits_across_a_change_of_leader(tmp_path: Path) -> None:
 
 async def test_the_least_privileged_user(tmp_path: Path) -> None:
     """Waiting, hanging up and heartbeats need no further permission; losing it ends the wait."""
-    async with guarded(tmp_path, domains=apis()) as house:
+    async with guarded(tmp_path, domains=apis()) as auth_server:
         actions = ("lock:acquire", "session:open", "service:register")
-        await house.add_user("ann", *({"domain": {"action": action}} for action in actions))
-        token = await house.token("ann")
-        contest = await Contest(house, "locks/a").begin()
-        own = await session(house, token=token)
+        await auth_server.add_user("ann", *({"domain": {"action": action}} for action in actions))
+        token = await auth_server.token("ann")
+        contest = await Contest(auth_server, "locks/a").begin()
+        own = await session(auth_server, token=token)
 
         async def post(target: str, body: Any = b"") -> Answer:
-            return await house.ask("POST", target, body, token=token)
+            return await auth_server.request("POST", target, body, token=token)
 
         async def queued() -> asyncio.Task[Answer]:
             task = asyncio.create_task(post(contest.target, contest.body(session=own)))
@@ -211,24 +213,26 @@ async def test_the_least_privileged_user(tmp_path: Path) -> None:
         (await queued()).cancel()
         await contest.until_waiting(0)
         task = await queued()
-        await house.ask("DELETE", "/v1/users/ann/roles/ann")
+        await auth_server.request("DELETE", "/v1/users/ann/roles/ann")
         assert (await task).error["code"] == "permission_denied"
         await contest.until_waiting(0)  # Cancelling an own ticket needs no permission.
 
 
 async def test_a_service_does_not_end_its_maintenance(tmp_path: Path) -> None:
     """With its session its status is recorded beside the operator's; without, it is refused."""
-    async with guarded(tmp_path, domains=apis()) as house:
+    async with guarded(tmp_path, domains=apis()) as auth_server:
         actions = ("session:open", "service:register")
-        await house.add_user("ann", *({"domain": {"action": action}} for action in actions))
-        token, path = await house.token("ann"), "/v1/services/s/instances"
-        own = {"session": await session(house, token=token)}
-        await house.ask("POST", path, own | {"instance": "i"}, token=token)
-        await house.ask("PUT", f"{path}/i/status", {"status": "maintenance"})
+        await auth_server.add_user("ann", *({"domain": {"action": action}} for action in actions))
+        token, path = await auth_server.token("ann"), "/v1/services/s/instances"
+        own = {"session": await session(auth_server, token=token)}
+        await auth_server.request("POST", path, own | {"instance": "i"}, token=token)
+        await auth_server.request("PUT", f"{path}/i/status", {"status": "maintenance"})
         for fields, status in ((own, 200), ({}, 403)):
             body = fields | {"status": "passing"}
-            assert (await house.ask("PUT", f"{path}/i/status", body, token=token)).status == status
-        (instance,) = (await house.ask("GET", f"{path}?statuses=*")).json["instances"]
+            assert (
+                await auth_server.request("PUT", f"{path}/i/status", body, token=token)
+            ).status == status
+        (instance,) = (await auth_server.request("GET", f"{path}?statuses=*")).json["instances"]
         assert instance["status"] == "maintenance"
 
 
@@ -239,49 +243,49 @@ async def test_heartbeats_fail_once_their_subject_is_gone(member: Running) -> No
 
     async def statuses() -> list[int]:
         targets = (f"/v1/sessions/{own}/keepalive", f"{instance}/keepalive?session={own}")
-        return [(await member.ask("POST", target)).status for target in targets]
+        return [(await member.request("POST", target)).status for target in targets]
 
-    await member.ask("POST", "/v1/services/a/b/instances", {"session": own, "instance": "one"})
+    await member.request("POST", "/v1/services/a/b/instances", {"session": own, "instance": "one"})
     assert await statuses() == [200, 200]
-    assert (await member.ask("POST", f"{instance}/keepalive?session={other}")).status == 404
-    await member.ask("DELETE", instance)
+    assert (await member.request("POST", f"{instance}/keepalive?session={other}")).status == 404
+    await member.request("DELETE", instance)
     assert await statuses() == [200, 404]
-    await member.ask("DELETE", f"/v1/sessions/{own}")
+    await member.request("DELETE", f"/v1/sessions/{own}")
     assert await statuses() == [404, 404]
-    released = await member.ask("POST", "/v1/leases/keepalive", {"leases": [own]})
+    released = await member.request("POST", "/v1/leases/keepalive", {"leases": [own]})
     assert (released.status, released.json) == (200, {"ttls_ms": [0]})
 
 
 async def test_taking_messages_waits(member: Running) -> None:
     """It ends empty at the timeout, or with a message; a hang-up uses up no try."""
-    created = await member.ask("PUT", "/v1/consumers/g", {"pattern": "work"})
+    created = await member.request("PUT", "/v1/consumers/g", {"pattern": "work"})
     assert created.status == 200, created.body
     target, body = "/v1/consumers/g/take/wait", {"session": await session(member)}
     for timeout_ms in (0, 20):
-        empty = await member.ask("POST", target, body | {"timeout_ms": timeout_ms})
+        empty = await member.request("POST", target, body | {"timeout_ms": timeout_ms})
         assert empty.json["deliveries"] == []
-    task = asyncio.create_task(member.ask("POST", target, body))
+    task = asyncio.create_task(member.request("POST", target, body))
     await until(lambda: any(each.streams for each in member.serving.connections()))
-    await member.ask("POST", "/v1/topics/work/messages", {"payload": "1"})
+    await member.request("POST", "/v1/topics/work/messages", {"payload": "1"})
     taken = (await task).json
     (first,) = taken["deliveries"]
     done = body | {"token": taken["token"], "done": [first["number"]]}
-    await member.ask("POST", "/v1/consumers/g/settle", done)
+    await member.request("POST", "/v1/consumers/g/settle", done)
 
-    await member.ask("POST", "/v1/topics/work/messages", {"payload": "2"})
+    await member.request("POST", "/v1/topics/work/messages", {"payload": "2"})
     await hang_up_in_flight(member, MessageTake, target, body)
-    (second,) = (await member.ask("POST", target, body | {"timeout_ms": 0})).json["deliveries"]
+    (second,) = (await member.request("POST", target, body | {"timeout_ms": 0})).json["deliveries"]
     assert (second["message"]["payload"], second["tries"]) == ("2", first["tries"])
 
 
 @pytest.mark.timeout(20)
 async def test_a_waiting_take_ends_with_its_session(member: Running) -> None:
     """It does not wait for the next message to say so."""
-    await member.ask("PUT", "/v1/consumers/quiet", {"pattern": "quiet"})
+    await member.request("PUT", "/v1/consumers/quiet", {"pattern": "quiet"})
     body = {"session": await session(member)}
-    task = asyncio.create_task(member.ask("POST", "/v1/consumers/quiet/take/wait", body))
+    task = asyncio.create_task(member.request("POST", "/v1/consumers/quiet/take/wait", body))
     await until(lambda: any(each.streams for each in member.serving.connections()))
-    await member.ask("DELETE", f"/v1/sessions/{body['session']}")
+    await member.request("DELETE", f"/v1/sessions/{body['session']}")
     assert (await task).error["code"] == "session_not_found"
 
 

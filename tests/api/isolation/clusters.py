@@ -60,9 +60,9 @@ class Cluster:
     """The connection of team A."""
 
     def __init__(
-        self, house: Guarded, stack: contextlib.AsyncExitStack, is_shared: bool, is_rich: bool
+        self, auth_server: Guarded, stack: contextlib.AsyncExitStack, is_shared: bool, is_rich: bool
     ) -> None:
-        self.house, self._stack, self.is_rich = house, stack, is_rich
+        self.auth_server, self._stack, self.is_rich = auth_server, stack, is_rich
         self.a, self.b = teams(is_shared)
         self.own = Target(self.a, 0, {})
         self.b_tokens: dict[str, int] = {}
@@ -71,7 +71,7 @@ class Cluster:
     async def connect(self, user: str, password: str, greets: bool = True) -> Wire:
         """Open a connection that lasts as long as the cluster."""
         return await self._stack.enter_async_context(
-            connected(self.house.member, user, password, greets)
+            connected(self.auth_server.member, user, password, greets)
         )
 
     async def fill(self) -> None:
@@ -94,7 +94,7 @@ class Cluster:
         await self.wire.perform([each for number in range(FEW) for each in a.ids(number)])
         self.own = Target(a, 0, await furnish(self.wire, a, range(FEW)))
         await self._link_teams(root)
-        self.past = self.house.member.node.revision
+        self.past = self.auth_server.member.node.revision
         if self.is_rich:
             place = b.namespace, b.name(GONE)
             removals = [ConsumerGroupRemove(*place), TopicDelete(*place), Delete(b.key(GONE))]
@@ -163,7 +163,7 @@ class Cluster:
         """Send requests of one kind as team A; return the id and the answers, by page, of each."""
         if isinstance(requests[0], Hello):  # It is valid only once on a connection.
             self.wire = await self.connect(self.a.user, self.a.password, greets=False)
-        operation = self.house.member.serving.dispatcher.operations[type(requests[0])]
+        operation = self.auth_server.member.serving.dispatcher.operations[type(requests[0])]
         # Those that keep their order when they are sent together.
         is_batched = isinstance(operation, Query | ListQuery) or (
             type(operation) is Change and operation.prepare_secrets is None
@@ -210,7 +210,7 @@ class Pair:
 
     def __init__(self, rich: Cluster, bare: Cluster) -> None:
         self.clusters = rich, bare
-        self.kinds = list(rich.house.member.serving.dispatcher.operations)
+        self.kinds = list(rich.auth_server.member.serving.dispatcher.operations)
         self.differences: list[str] = []
         self.outcomes: dict[type[Any], set[str]] = defaultdict(set)
         self._number = FEW
@@ -308,12 +308,12 @@ async def pair(folder: Path, is_shared: bool) -> AsyncIterator[Pair]:
     async with contextlib.AsyncExitStack() as stack:
         clusters = []
         for is_rich in (True, False):
-            house = await stack.enter_async_context(
+            auth_server = await stack.enter_async_context(
                 guarded(folder / str(is_rich), domains=apis(), listen_peer_urls=FREE_PORT)
             )
-            clusters.append(Cluster(house, stack, is_shared, is_rich))
-            monitor = house.member.app.state.monitor
-            house.member.node.on_tick.remove(monitor._tick)
+            clusters.append(Cluster(auth_server, stack, is_shared, is_rich))
+            monitor = auth_server.member.app.state.monitor
+            auth_server.member.node.on_tick.remove(monitor._tick)
             await clusters[-1].fill()
             _check_once(monitor)
         yield Pair(*clusters)

@@ -48,9 +48,12 @@ async def callers(pair: Pair) -> AsyncIterator[list[Caller]]:
     """Connect team A to both clusters."""
 
     async def connect(cluster: Cluster) -> Caller:
-        target, options = f"127.0.0.1:{cluster.house.member.port}", [("grpc.enable_http_proxy", 0)]
+        target, options = (
+            f"127.0.0.1:{cluster.auth_server.member.port}",
+            [("grpc.enable_http_proxy", 0)],
+        )
         channel = await stack.enter_async_context(grpc.aio.insecure_channel(target, options))
-        return Caller(channel, await cluster.house.token(cluster.a.user, cluster.a.password))
+        return Caller(channel, await cluster.auth_server.token(cluster.a.user, cluster.a.password))
 
     async with contextlib.AsyncExitStack() as stack:
         yield [await connect(cluster) for cluster in pair.clusters]

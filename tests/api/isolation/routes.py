@@ -19,19 +19,23 @@ _OPEN_TOTALS = "/metrics"
 async def probe_routes(pair: Pair) -> set[str]:
     """Compare the answers of all routes that do more than translate; return their paths."""
     rich, bare = pair.clusters
-    operations = rich.house.member.serving.dispatcher.operations.values()
+    operations = rich.auth_server.member.serving.dispatcher.operations.values()
     translated = {
         _PARAMETER.sub("{}", each.route.place.replace(" ", " /v1"))
         for each in operations
         if each.route is not None and each.route.serve is None
     }
     paths = set()
-    for path, methods in (await rich.house.ask("GET", "/openapi.json")).json["paths"].items():
+    for path, methods in (
+        (await rich.auth_server.request("GET", "/openapi.json")).json["paths"].items()
+    ):
         for method, described in methods.items():
             if f"{method.upper()} {_PARAMETER.sub('{}', path)}" in translated:
                 continue
             paths.add(path)
-            tokens = [await each.house.token(each.a.user, each.a.password) for each in (rich, bare)]
+            tokens = [
+                await each.auth_server.token(each.a.user, each.a.password) for each in (rich, bare)
+            ]
             for targets in targets_for_both(pair, path, described):
                 asked = zip((rich, bare), targets, tokens, strict=True)
                 answers = await asyncio.gather(*(_ask(method, *each) for each in asked))
@@ -68,7 +72,7 @@ def _targets(path: str, described: dict[str, Any], aim: Aim) -> Iterator[str]:
 async def _ask(method: str, cluster: Cluster, target: str, token: str) -> list[Any]:
     """Return the status and body; of a stream only the status: see `watches` for its items."""
     body = {} if method == "post" else b""
-    answer = await cluster.house.ask(method.upper(), target, body, token=token)
+    answer = await cluster.auth_server.request(method.upper(), target, body, token=token)
     if target.startswith(_OPEN_TOTALS):
         return [answer.status, re.findall(rf'.*"{cluster.b.user}\b.*', answer.body.decode())]
     is_json = answer.body and "json" in answer.headers.get("content-type", "")

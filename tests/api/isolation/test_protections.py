@@ -72,8 +72,8 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
         tmp_path_factory.mktemp("isolation"),
         domains=apis(),
         listen_peer_urls=("http://127.0.0.1:0",),
-    ) as house:
-        yield house.member
+    ) as auth_server:
+        yield auth_server.member
 
 
 def keys(prefix: bytes) -> KeyPermission:

@@ -58,7 +58,7 @@ async def test_no_answer_depends_on_another_team(is_shared: bool, tmp_path: Path
             await both.probe(kind)
         paths = await probe_routes(both)
         served = await probe_etcd(both)
-        rules = both.clusters[0].house.member.node.machine.rules
+        rules = both.clusters[0].auth_server.member.node.machine.rules
     if both.differences:
         pytest.fail("\n".join(both.differences), pytrace=False)
     assert {"/v1/kv", "/v1/discovery/prometheus"} <= paths

@@ -34,7 +34,7 @@ async def probe_watches(pair: Pair) -> dict[str, list[Any]]:
                 stack.callback(task.cancel)
 
         clients = [await stack.enter_async_context(await _client(each)) for each in pair.clusters]
-        paths = (await pair.clusters[0].house.ask("GET", "/openapi.json")).json["paths"]
+        paths = (await pair.clusters[0].auth_server.request("GET", "/openapi.json")).json["paths"]
         for targets in targets_for_both(pair, WATCH, paths[WATCH]["get"]):
             collect(targets[0], list(map(_lines, clients, targets)))
         for method in filter(etcd.is_endless, METHODS.values()):
@@ -67,9 +67,9 @@ async def probe_watches(pair: Pair) -> dict[str, list[Any]]:
 
 
 async def _client(cluster: Cluster) -> httpx.AsyncClient:
-    token = await cluster.house.token(cluster.a.user, cluster.a.password)
+    token = await cluster.auth_server.token(cluster.a.user, cluster.a.password)
     return httpx.AsyncClient(
-        base_url=f"http://127.0.0.1:{cluster.house.member.port}",
+        base_url=f"http://127.0.0.1:{cluster.auth_server.member.port}",
         headers={"authorization": f"Bearer {token}", "accept": "application/x-ndjson"},
         limits=httpx.Limits(max_connections=None),
         timeout=None,

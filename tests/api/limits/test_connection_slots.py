@@ -172,16 +172,16 @@ def from_afar(monkeypatch: pytest.MonkeyPatch) -> None:
 @contextlib.asynccontextmanager
 async def crowded(folder: Path, *users: str) -> Any:
     """Run a member, with users, and as many connections as all clients may have."""
-    async with guarded(folder, limits=few(connections=2)) as house:
+    async with guarded(folder, limits=few(connections=2)) as auth_server:
         for user in users:
-            await house.add_user(user, KEYS)
-        assert (await house.ask("PUT", "/v1/kv/app/a", b"1")).status == 200
-        tokens = {user: await house.token(user) for user in users}
-        connection_slots = house.member.serving.connection_slots
+            await auth_server.add_user(user, KEYS)
+        assert (await auth_server.request("PUT", "/v1/kv/app/a", b"1")).status == 200
+        tokens = {user: await auth_server.token(user) for user in users}
+        connection_slots = auth_server.member.serving.connection_slots
         await until(lambda: connection_slots.connections == 0)
-        async with house.member.raw(), house.member.raw():
+        async with auth_server.member.raw(), auth_server.member.raw():
             await until(lambda: connection_slots.connections == 2)
-            yield house, tokens
+            yield auth_server, tokens
 
 
 @pytest.mark.usefixtures("from_afar")
@@ -204,30 +204,32 @@ async def test_few_rejected_connections_linger_to_read_the_error(tmp_path: Path)
 @pytest.mark.usefixtures("from_afar")
 async def test_root_is_served_over_http_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, HTTP serves root and the open routes, but not other users."""
-    async with crowded(tmp_path, "user") as (house, tokens):
-        refused = await house.ask("GET", "/v1/kv/app/a", token=tokens["user"])
+    async with crowded(tmp_path, "user") as (auth_server, tokens):
+        refused = await auth_server.request("GET", "/v1/kv/app/a", token=tokens["user"])
         assert (refused.status, refused.error["details"]) == (429, {"limit": "connections"})
         assert "reserved for root" in refused.error["message"]
-        assert (await house.ask("GET", "/livez", token="")).status == 200
-        assert (await house.ask("GET", "/v1/kv/app/a", token="")).status == 401
-        assert (await house.login("root")).status == 200
-        assert (await house.ask("GET", "/v1/kv/app/a")).status == 200
+        assert (await auth_server.request("GET", "/livez", token="")).status == 200
+        assert (await auth_server.request("GET", "/v1/kv/app/a", token="")).status == 401
+        assert (await auth_server.login("root")).status == 200
+        assert (await auth_server.request("GET", "/v1/kv/app/a")).status == 200
         asked = {"key": "YQ=="}
-        for token, status in ((tokens["user"], 429), (house.root, 200)):
-            assert (await house.ask("POST", "/v3/kv/range", asked, token=token)).status == status
+        for token, status in ((tokens["user"], 429), (auth_server.root, 200)):
+            assert (
+                await auth_server.request("POST", "/v3/kv/range", asked, token=token)
+            ).status == status
 
 
 @pytest.mark.usefixtures("from_afar")
 async def test_root_logs_in_on_a_websocket_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, root logs in on a WebSocket; other users are rejected."""
-    async with crowded(tmp_path, "user") as (house, _):
-        async with house.socket() as root:
+    async with crowded(tmp_path, "user") as (auth_server, _):
+        async with auth_server.socket() as root:
             assert not isinstance(await root.call(Range(b"app/a")), Failure)
-        async with house.member.web_socket(greet=False) as other:
+        async with auth_server.member.web_socket(greet=False) as other:
             login = await other.call(Login("user", PASSWORD))
             assert isinstance(login, Failure)
             assert login.details == {"limit": "connections"}
-        async with house.member.web_socket(greet=False) as nobody:
+        async with auth_server.member.web_socket(greet=False) as nobody:
             with pytest.raises((CoordinatorError, AssertionError)):
                 await nobody.greet()
 
@@ -235,8 +237,8 @@ async def test_root_logs_in_on_a_websocket_at_the_cap(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("from_afar")
 async def test_root_is_served_over_grpc_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, root can log in and is served over gRPC; other users are not."""
-    async with crowded(tmp_path, "user") as (house, tokens):
-        async with connected(house.member.port) as grpc:
+    async with crowded(tmp_path, "user") as (auth_server, tokens):
+        async with connected(auth_server.member.port) as grpc:
             login = await grpc.call(
                 "/etcdserverpb.Auth/Authenticate", name="root", password=PASSWORD
             )
@@ -254,37 +256,37 @@ async def ranged(grpc: Any, token: str) -> None:
 @pytest.mark.usefixtures("from_afar")
 async def test_silent_connections_do_not_keep_root_out(tmp_path: Path) -> None:
     """Root connects at once, however many silent connections there are."""
-    async with crowded(tmp_path) as (house, _), contextlib.AsyncExitStack() as stack:
-        limits = house.member.serving.limits
+    async with crowded(tmp_path) as (auth_server, _), contextlib.AsyncExitStack() as stack:
+        limits = auth_server.member.serving.limits
         for _ in range(3 * limits.connections_for_root):
-            await stack.enter_async_context(house.member.raw())
+            await stack.enter_async_context(auth_server.member.raw())
         async with asyncio.timeout(10):
-            assert (await house.ask("GET", "/v1/users")).status == 200
+            assert (await auth_server.request("GET", "/v1/users")).status == 200
 
 
 async def test_a_users_connections_count_across_protocols(tmp_path: Path) -> None:
     """A user's HTTP and gRPC connections count like its WebSockets."""
-    async with guarded(tmp_path, limits=few(connections_per_user=2)) as house:
-        await house.add_user("hog", KEYS)
-        assert (await house.ask("PUT", "/v1/kv/app/a", b"1")).status == 200
-        token = await house.token("hog")
-        quota = house.member.serving.quotas.connections
+    async with guarded(tmp_path, limits=few(connections_per_user=2)) as auth_server:
+        await auth_server.add_user("hog", KEYS)
+        assert (await auth_server.request("PUT", "/v1/kv/app/a", b"1")).status == 200
+        token = await auth_server.token("hog")
+        quota = auth_server.member.serving.quotas.connections
         await until(lambda: quota.total == 0)
-        async with house.member.raw() as http, connected(house.member.port) as grpc:
+        async with auth_server.member.raw() as http, connected(auth_server.member.port) as grpc:
             assert (await asked(http, token)) == 200
             await ranged(grpc, token)
             assert quota.count(("user", "hog")) == 2
             assert (await asked(http, token)) == 200
-            refused = await house.ask("GET", "/v1/kv/app/a", token=token)
+            refused = await auth_server.request("GET", "/v1/kv/app/a", token=token)
             assert (refused.status, refused.error["details"]) == (
                 429,
                 {"limit": "connections_per_user"},
             )
-            async with house.member.web_socket(greet=False) as late:
+            async with auth_server.member.web_socket(greet=False) as late:
                 login = await late.call(Login("hog", PASSWORD))
                 assert isinstance(login, Failure)
                 assert login.details == {"limit": "connections_per_user"}
-            shown = (await house.ask("GET", "/metrics")).body.decode()
+            shown = (await auth_server.request("GET", "/metrics")).body.decode()
             assert 'coordinator_over_share_total{what="connections"} 2' in shown
         await until(lambda: quota.total == 0)
 

@@ -77,15 +77,15 @@ async def test_every_protocol_pauses_while_the_budget_is_full(tmp_path: Path, fa
                 fields = {"key": b"%d" % number, "value": value.encode()}
                 return bool((await grpc.call("/etcdserverpb.KV/Put", **fields)).header.revision)
             if face == "gateway":
-                answer = await member.ask("POST", "/v3/kv/put", {"key": "YQ==", "value": value})
+                answer = await member.request("POST", "/v3/kv/put", {"key": "YQ==", "value": value})
             else:
-                answer = await member.ask("PUT", f"/v1/kv/{number}", {"value": value})
+                answer = await member.request("PUT", f"/v1/kv/{number}", {"value": value})
             return answer.status == 200
 
         budget.take(budget.bytes_max + 1)
         puts = [asyncio.ensure_future(put(number)) for number in range(5)]
         await until(lambda: len(budget.waiting) == (1 if face == "gRPC" else len(puts)))
-        assert (await member.ask("PUT", "/v1/kv/small", {"value": "1"})).status == 200
+        assert (await member.request("PUT", "/v1/kv/small", {"value": "1"})).status == 200
         assert not any(task.done() for task in puts)
         budget.release(budget.bytes_max + 1)
         assert all(await asyncio.gather(*puts))

@@ -57,7 +57,7 @@ async def test_unfinished_bodies_are_evicted_with_429(tmp_path: Path) -> None:
             await until(lambda: partial_requests.held_bytes == 140_000)
             second.send(head + b"x" * 140_000)
             await until(lambda: partial_requests.held_bytes == 280_000)
-            answer = await member.ask("PUT", "/v1/kv/b", b"y" * 100_000)
+            answer = await member.request("PUT", "/v1/kv/b", b"y" * 100_000)
             assert answer.status == 200
             refused = await first.answer("PUT")
             assert refused.status == 429

@@ -136,31 +136,39 @@ async def test_the_stream_quota_is_per_user(tmp_path: Path) -> None:
 
 async def test_the_connection_quota_is_per_user(tmp_path: Path) -> None:
     """A user at its connection quota hinders neither another user nor root."""
-    async with guarded(tmp_path, limits=few(connections_per_user=1)) as house:
+    async with guarded(tmp_path, limits=few(connections_per_user=1)) as auth_server:
         for user in ("hog", "other"):
-            await house.add_user(user, KEYS)
-        quota = house.member.serving.quotas.connections
-        async with house.socket("hog"), house.socket("other"), house.socket(), house.socket():
-            async with house.member.web_socket(greet=False) as late:
+            await auth_server.add_user(user, KEYS)
+        quota = auth_server.member.serving.quotas.connections
+        async with (
+            auth_server.socket("hog"),
+            auth_server.socket("other"),
+            auth_server.socket(),
+            auth_server.socket(),
+        ):
+            async with auth_server.member.web_socket(greet=False) as late:
                 assert limit_of(await late.call(Login("hog", PASSWORD))) == "connections_per_user"
                 assert quota.count(("user", "hog")) == 1
             assert quota.count(("user", "root")) == 2
         await until(lambda: quota.total == 0)
-        async with house.socket("hog"):
+        async with auth_server.socket("hog"):
             assert quota.count(("user", "hog")) == 1
 
 
 async def test_http_streams_count_toward_the_quota(tmp_path: Path) -> None:
     """A user's HTTP streams leave room for another user's, and stop counting when they end."""
     limits = few(http_streams=2, http_streams_per_user=1)
-    async with guarded(tmp_path, limits=limits) as house, contextlib.AsyncExitStack() as stack:
+    async with (
+        guarded(tmp_path, limits=limits) as auth_server,
+        contextlib.AsyncExitStack() as stack,
+    ):
         answers = {}
         for user in ("hog", "other", "third"):
-            await house.add_user(user, KEYS)
-            token = await house.token(user)
+            await auth_server.add_user(user, KEYS)
+            token = await auth_server.token(user)
             for number in range(2):
-                answers[user, number] = await opened(house, stack, token)
-        answers["root", 0] = await opened(house, stack, house.root)
+                answers[user, number] = await opened(auth_server, stack, token)
+        answers["root", 0] = await opened(auth_server, stack, auth_server.root)
         assert answers == {
             ("hog", 0): 200,
             ("hog", 1): 429,
@@ -171,14 +179,14 @@ async def test_http_streams_count_toward_the_quota(tmp_path: Path) -> None:
             ("root", 0): 200,
         }
         await stack.aclose()
-        quotas = house.member.serving.quotas
+        quotas = auth_server.member.serving.quotas
         await until(lambda: quotas.http_streams.total == 0)
         assert quotas.streams.total == 0
 
 
-async def opened(house: Guarded, stack: contextlib.AsyncExitStack, token: str) -> int:
+async def opened(auth_server: Guarded, stack: contextlib.AsyncExitStack, token: str) -> int:
     """Open a stream over HTTP; gives the status."""
-    raw = await stack.enter_async_context(house.member.raw())
+    raw = await stack.enter_async_context(auth_server.member.raw())
     line = f"authorization: Bearer {token}"
     raw.send(f"GET /v1/watch?key=app/a HTTP/1.1\r\nhost: localhost\r\n{line}\r\n\r\n".encode())
     return (await raw.answer("HEAD")).status
@@ -186,50 +194,53 @@ async def opened(house: Guarded, stack: contextlib.AsyncExitStack, token: str) -
 
 async def test_grpc_watches_count_toward_the_quota(tmp_path: Path) -> None:
     """gRPC watches count with the user's other streams; only the rejected watch ends."""
-    async with guarded(tmp_path, limits=few(streams_per_user=1)) as house:
-        await house.add_user("hog", KEYS)
-        quota = house.member.serving.quotas.streams
-        async with connected(house.member.port) as grpc:
+    async with guarded(tmp_path, limits=few(streams_per_user=1)) as auth_server:
+        await auth_server.add_user("hog", KEYS)
+        quota = auth_server.member.serving.quotas.streams
+        async with connected(auth_server.member.port) as grpc:
             login = await grpc.call(
                 "/etcdserverpb.Auth/Authenticate", name="hog", password=PASSWORD
             )
-            talk = grpc.talk("/etcdserverpb.Watch/Watch", ("token", login.token))
+            stream = grpc.stream("/etcdserverpb.Watch/Watch", ("token", login.token))
             for number in (1, 2):
-                talk.say(create_request={"key": b"app/a", "watch_id": number})
-            assert not (await talk.hear()).canceled
-            refused = await talk.hear()
+                stream.send(create_request={"key": b"app/a", "watch_id": number})
+            assert not (await stream.receive()).canceled
+            refused = await stream.receive()
             assert refused.canceled
             assert "ResourceExhausted" in refused.cancel_reason
             assert "--max-streams-per-user" in refused.cancel_reason
             assert quota.total == 1
-            talk.say(cancel_request={"watch_id": 1})
-            assert (await talk.hear()).canceled
+            stream.send(cancel_request={"watch_id": 1})
+            assert (await stream.receive()).canceled
             assert quota.total == 0
-            talk.say(create_request={"key": b"app/a"})
-            assert not (await talk.hear()).canceled
+            stream.send(create_request={"key": b"app/a"})
+            assert not (await stream.receive()).canceled
         await until(lambda: quota.total == 0)
 
 
 async def test_grpc_renewals_observers_and_waiters_count_toward_the_quota(tmp_path: Path) -> None:
     """Renewals, observations and waiting locks over gRPC count; a refused lock does not wait."""
-    async with guarded(tmp_path, limits=few(streams_per_user=2)) as house:
-        await house.add_user("hog", KEYS)
-        quota = house.member.serving.quotas.streams
-        async with connected(house.member.port) as grpc:
+    async with guarded(tmp_path, limits=few(streams_per_user=2)) as auth_server:
+        await auth_server.add_user("hog", KEYS)
+        quota = auth_server.member.serving.quotas.streams
+        async with connected(auth_server.member.port) as grpc:
             login = await grpc.call(
                 "/etcdserverpb.Auth/Authenticate", name="hog", password=PASSWORD
             )
             token = ("token", login.token)
             held = await grpc.call("/v3lockpb.Lock/Lock", token, name=b"app/lock")
             await until(lambda: quota.total == 0)
-            renewals = grpc.talk("/etcdserverpb.Lease/LeaseKeepAlive", token)
-            renewals.say(ID=1)
-            await renewals.hear()
-            observation = grpc.talk("/v3electionpb.Election/Observe", token)
-            observation.say(name=b"app/boss")
+            renewals = grpc.stream("/etcdserverpb.Lease/LeaseKeepAlive", token)
+            renewals.send(ID=1)
+            await renewals.receive()
+            observation = grpc.stream("/v3electionpb.Election/Observe", token)
+            observation.send(name=b"app/boss")
             await until(lambda: quota.total == 2)
-            late = grpc.talk("/etcdserverpb.Lease/LeaseKeepAlive", token)
-            for waits in (late.hear(), grpc.call("/v3lockpb.Lock/Lock", token, name=b"app/lock")):
+            late = grpc.stream("/etcdserverpb.Lease/LeaseKeepAlive", token)
+            for waits in (
+                late.receive(),
+                grpc.call("/v3lockpb.Lock/Lock", token, name=b"app/lock"),
+            ):
                 with pytest.raises(Refused) as caught:
                     await waits
                 assert caught.value.code == 8  # RESOURCE_EXHAUSTED

@@ -27,7 +27,7 @@ OPEN = SessionOpen(60_000)
 
 
 @pytest.fixture
-async def house(tmp_path: Path) -> AsyncIterator[Guarded]:
+async def auth_server(tmp_path: Path) -> AsyncIterator[Guarded]:
     """Run a member in which little may be held."""
     limits = few(leases=4, leases_per_user=2, leases_reserve=2, records_per_user=3)
     domains = [LOCKS_API, SERVICES_API]
@@ -43,24 +43,24 @@ async def limit_of(socket: Socket, request: Any) -> str:
     return str(answer.details.get("limit")) if isinstance(answer, Failure) else ""
 
 
-async def test_leases_and_sessions_share_a_per_user_quota(house: Guarded) -> None:
+async def test_leases_and_sessions_share_a_per_user_quota(auth_server: Guarded) -> None:
     """A user's leases and sessions are counted together, across connections and protocols."""
     async with (
-        house.socket("hog") as hog,
-        house.socket("hog") as again,
-        house.socket("other") as other,
-        house.socket() as root,
+        auth_server.socket("hog") as hog,
+        auth_server.socket("hog") as again,
+        auth_server.socket("other") as other,
+        auth_server.socket() as root,
     ):
         lease = (await hog.call(GRANT, LeaseGrantResult)).lease
         session = (await again.call(OPEN, SessionOpenResult)).session
         for socket in (hog, again):
             for request in (GRANT, OPEN):
                 assert await limit_of(socket, request) == "leases_per_user"
-        token = await house.token("hog")
-        answer = await house.ask("POST", "/v1/leases", {"ttl_ms": 60_000}, token=token)
+        token = await auth_server.token("hog")
+        answer = await auth_server.request("POST", "/v1/leases", {"ttl_ms": 60_000}, token=token)
         assert (answer.status, answer.error["details"]) == (429, {"limit": "leases_per_user"})
         assert "--max-leases-per-user" in answer.error["message"]
-        async with connected(house.member.port) as grpc:
+        async with connected(auth_server.member.port) as grpc:
             login = await grpc.call(
                 "/etcdserverpb.Auth/Authenticate", name="hog", password=PASSWORD
             )
@@ -84,9 +84,9 @@ async def test_leases_and_sessions_share_a_per_user_quota(house: Guarded) -> Non
         assert await limit_of(root, GRANT) == "leases"
 
 
-async def test_tickets_and_instances_have_a_per_user_quota(house: Guarded) -> None:
+async def test_tickets_and_instances_have_a_per_user_quota(auth_server: Guarded) -> None:
     """What a user's sessions hold, await and register counts toward that user's quota only."""
-    async with house.socket("hog") as hog, house.socket("other") as other:
+    async with auth_server.socket("hog") as hog, auth_server.socket("other") as other:
         mine = (await hog.call(OPEN, SessionOpenResult)).session
         theirs = (await other.call(OPEN, SessionOpenResult)).session
         assert await limit_of(other, LockAcquire("default", "held", theirs, "a")) == ""
@@ -101,9 +101,9 @@ async def test_tickets_and_instances_have_a_per_user_quota(house: Guarded) -> No
         assert await limit_of(other, LockAcquire("default", "free", theirs, "a")) == ""
 
 
-async def test_a_retried_lease_grant_succeeds_at_the_quota(house: Guarded) -> None:
+async def test_a_retried_lease_grant_succeeds_at_the_quota(auth_server: Guarded) -> None:
     """A retry of a lease grant returns the original result even though the quota is used up."""
-    async with house.socket("hog") as hog:
+    async with auth_server.socket("hog") as hog:
         first = hog.next_id
         granted = await hog.call(GRANT, LeaseGrantResult)
         assert await limit_of(hog, GRANT) == ""

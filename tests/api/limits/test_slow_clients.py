@@ -20,8 +20,8 @@ async def test_large_reads_pause_until_the_client_reads(tmp_path: Path, is_past:
     """Large reads, current or historical, are answered only up to the limit of unread bytes; the
     rest follow once the client reads again."""
     async with running(tmp_path, limits=few(output_bytes=OUTPUT_BYTES)) as member:
-        first = (await member.ask("PUT", "/v1/kv/a", VALUE)).json["revision"]
-        await member.ask("PUT", "/v1/kv/a", VALUE)
+        first = (await member.request("PUT", "/v1/kv/a", VALUE)).json["revision"]
+        await member.request("PUT", "/v1/kv/a", VALUE)
         async with member.web_socket(max_queue=1) as socket, asyncio.timeout(60):
             connection = next(iter(member.serving.websockets))
             socket.inner.transport.pause_reading()

@@ -59,10 +59,10 @@ async def test_a_key_is_valid_again_as_soon_as_a_wrong_clock_is_corrected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     """Only a write corrects the cluster's clock, so the key must be able to make that write."""
-    async with guarded(tmp_path) as house:
-        node = house.member.node
+    async with guarded(tmp_path) as auth_server:
+        node = auth_server.member.node
         request = {"user": "root", "expires_ms": now_ms() + 30 * 24 * HOUR_MS}
-        secret = (await house.ask("POST", "/v1/api-keys", request)).json["secret"]
+        secret = (await auth_server.request("POST", "/v1/api-keys", request)).json["secret"]
 
         async def set_clock(ahead_ms: int) -> None:
             monkeypatch.setattr(SystemEnvironment, "wall_ms", lambda _: now_ms() + ahead_ms)
@@ -70,9 +70,12 @@ async def test_a_key_is_valid_again_as_soon_as_a_wrong_clock_is_corrected(
 
         async def statuses() -> list[int]:
             requests = (("GET", b""), ("PUT", b"1"))
-            return [(await house.ask(m, "/v1/kv/a", b, token=secret)).status for m, b in requests]
+            return [
+                (await auth_server.request(m, "/v1/kv/a", b, token=secret)).status
+                for m, b in requests
+            ]
 
-        await house.ask("PUT", "/v1/kv/a", b"1")
+        await auth_server.request("PUT", "/v1/kv/a", b"1")
         await set_clock(YEAR_MS)
         await node.execute(Put(b"b", b"1"), actor="root", auth_revision=node.machine.auth.revision)
         assert await statuses() == [401, 401]

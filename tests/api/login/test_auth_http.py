@@ -26,21 +26,21 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 async def test_a_role_is_created_changed_and_read(member: Running) -> None:
     """A role is created, granted permissions of both kinds, read, and has them revoked."""
-    assert (await member.ask("POST", "/v1/roles", {"role": "deploying"})).status == 201
+    assert (await member.request("POST", "/v1/roles", {"role": "deploying"})).status == 201
     key = {"access": "readwrite", "key": "app/", "range_end": "app0"}
     domain = {"action": "lock:acquire", "name": "jobs/*"}
     for right in ({"key": key}, {"domain": domain}):
-        granted = await member.ask("POST", "/v1/roles/deploying/grant", right)
+        granted = await member.request("POST", "/v1/roles/deploying/grant", right)
         assert granted.status == 200, granted.body
-    role = (await member.ask("GET", "/v1/roles/deploying")).json
+    role = (await member.request("GET", "/v1/roles/deploying")).json
     assert [one["access"] for one in role["keys"]] == ["readwrite"]
     assert role["domains"] == [{"action": "lock:acquire", "namespace": "*", "name": "jobs/*"}]
     for right in ({"key": key}, {"domain": domain | {"namespace": "*"}}):
-        assert (await member.ask("POST", "/v1/roles/deploying/revoke", right)).status == 200
-    assert (await member.ask("GET", "/v1/roles/deploying")).json["keys"] == []
-    assert (await member.ask("GET", "/v1/roles")).json == {"roles": ["deploying"]}
-    assert (await member.ask("DELETE", "/v1/roles/deploying")).status == 200
-    gone = await member.ask("GET", "/v1/roles/deploying")
+        assert (await member.request("POST", "/v1/roles/deploying/revoke", right)).status == 200
+    assert (await member.request("GET", "/v1/roles/deploying")).json["keys"] == []
+    assert (await member.request("GET", "/v1/roles")).json == {"roles": ["deploying"]}
+    assert (await member.request("DELETE", "/v1/roles/deploying")).status == 200
+    gone = await member.request("GET", "/v1/roles/deploying")
     assert (gone.status, gone.error["message"]) == (404, auth.ROLE_NOT_FOUND)
 
 
@@ -57,60 +57,60 @@ async def test_an_invalid_permission_is_rejected(
     member: Running, right: dict[str, object], field: str
 ):
     """An invalid permission is rejected with the name of the field."""
-    await member.ask("POST", "/v1/roles", {"role": "wrong"})
-    refused = await member.ask("POST", "/v1/roles/wrong/grant", right)
+    await member.request("POST", "/v1/roles", {"role": "wrong"})
+    refused = await member.request("POST", "/v1/roles/wrong/grant", right)
     assert (refused.status, refused.error["details"]["field"]) == (400, field)
 
 
 async def test_a_user_is_created_read_and_deleted(member: Running) -> None:
     """A user is created, granted a role, read, listed and deleted; supplied hashes are rejected."""
-    await member.ask("POST", "/v1/roles", {"role": "r"})
-    created = await member.ask("POST", "/v1/users", {"user": "u", "no_password": True})
+    await member.request("POST", "/v1/roles", {"role": "r"})
+    created = await member.request("POST", "/v1/users", {"user": "u", "no_password": True})
     assert created.status == 201, created.body
-    assert (await member.ask("PUT", "/v1/users/u/roles/r")).status == 200
+    assert (await member.request("PUT", "/v1/users/u/roles/r")).status == 200
     names = {"certificate_names": ["web-1"]}
-    assert (await member.ask("PUT", "/v1/users/u/certificates", names)).status == 200
-    assert (await member.ask("GET", "/v1/users/u")).json == {
+    assert (await member.request("PUT", "/v1/users/u/certificates", names)).status == 200
+    assert (await member.request("GET", "/v1/users/u")).json == {
         "user": "u",
         "roles": ["r"],
         "no_password": True,
         "certificate_names": ["web-1"],
     }
-    brought = await member.ask("POST", "/v1/users", {"user": "v", "password_hash": "h"})
+    brought = await member.request("POST", "/v1/users", {"user": "v", "password_hash": "h"})
     assert (brought.status, brought.error["details"]["field"]) == (400, "password_hash")
-    assert (await member.ask("GET", "/v1/users")).json == {"users": ["u"]}
-    assert (await member.ask("DELETE", "/v1/users/u/roles/r")).status == 200
-    assert (await member.ask("DELETE", "/v1/users/u")).status == 200
-    again = await member.ask("DELETE", "/v1/users/u")
+    assert (await member.request("GET", "/v1/users")).json == {"users": ["u"]}
+    assert (await member.request("DELETE", "/v1/users/u/roles/r")).status == 200
+    assert (await member.request("DELETE", "/v1/users/u")).status == 200
+    again = await member.request("DELETE", "/v1/users/u")
     assert (again.status, again.error["message"]) == (404, auth.USER_NOT_FOUND)
 
 
 async def test_authentication_is_off_at_first(member: Running) -> None:
     """Authentication is off until a root user exists to enable it."""
-    assert (await member.ask("GET", "/v1/auth/status")).json["enabled"] is False
-    refused = await member.ask("POST", "/v1/auth/enable")
+    assert (await member.request("GET", "/v1/auth/status")).json["enabled"] is False
+    refused = await member.request("POST", "/v1/auth/enable")
     assert (refused.status, refused.error["message"]) == (409, auth.ROOT_USER_MISSING)
-    assert (await member.ask("GET", "/v1/auth/whoami")).json["user"] == ""
-    assert (await member.ask("GET", "/v1/api-keys")).json == {"keys": []}
+    assert (await member.request("GET", "/v1/auth/whoami")).json["user"] == ""
+    assert (await member.request("GET", "/v1/api-keys")).json == {"keys": []}
 
 
 async def test_enabling_auth_fails_while_no_user_can_log_in(member: Running) -> None:
     """While no user can log in, authentication can't be enabled, and the error says why."""
     body = {"user": "root", "no_password": True}
-    assert (await member.ask("POST", "/v1/users", body)).status in (200, 201)
-    assert (await member.ask("POST", "/v1/roles", {"role": "root"})).status in (200, 201)
-    granted = await member.ask("PUT", "/v1/users/root/roles/root")
+    assert (await member.request("POST", "/v1/users", body)).status in (200, 201)
+    assert (await member.request("POST", "/v1/roles", {"role": "root"})).status in (200, 201)
+    granted = await member.request("PUT", "/v1/users/root/roles/root")
     assert granted.status == 200
-    refused = await member.ask("POST", "/v1/auth/enable")
+    refused = await member.request("POST", "/v1/auth/enable")
     assert refused.status == 409
     assert "root has no way to log in" in refused.error["message"]
-    assert (await member.ask("GET", "/v1/auth/status")).json["enabled"] is False
+    assert (await member.request("GET", "/v1/auth/status")).json["enabled"] is False
 
 
 async def test_blame_names_the_author_of_a_change(member: Running) -> None:
     """Blame over HTTP reports the client address, operation and time of a key's change."""
-    written = await member.ask("PUT", "/v1/kv/blamed", b"1")
-    found = (await member.ask("GET", "/v1/cluster/blame?key=blamed")).json
+    written = await member.request("PUT", "/v1/kv/blamed", b"1")
+    found = (await member.request("GET", "/v1/cluster/blame?key=blamed")).json
     [line] = found["lines"]
     assert line["revision"] == written.json["revision"]
     assert line["origin"].startswith("127.0.0.1:")
@@ -161,7 +161,7 @@ async def test_user_and_role_names_reject_control_characters(member: Running) ->
             ("/v1/users", {"user": name, "no_password": True}),
             ("/v1/roles", {"role": name}),
         ):
-            refused = await member.ask("POST", target, body)
+            refused = await member.request("POST", target, body)
             assert (refused.status, refused.error["details"]["field"]) == (
                 400,
                 target[4:-1],

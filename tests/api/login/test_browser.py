@@ -17,7 +17,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def house(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
+async def auth_server(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
     """A member with authentication on."""
     async with guarded(tmp_path_factory.mktemp("pages")) as made:
         yield made
@@ -30,16 +30,16 @@ class Page:
         cookie: What the browser keeps.
     """
 
-    def __init__(self, house: Guarded, origin: str = "") -> None:
-        self.house = house
-        self.host = f"127.0.0.1:{house.member.port}"
+    def __init__(self, auth_server: Guarded, origin: str = "") -> None:
+        self.auth_server = auth_server
+        self.host = f"127.0.0.1:{auth_server.member.port}"
         self.origin = origin or f"http://{self.host}"
         self.cookie = ""
 
     async def login(self, password: str = PASSWORD) -> Answer:
         """Log in, and keep the cookie."""
         body = {"user": "root", "password": password, "cookie": True}
-        answer = await self.house.member.ask(
+        answer = await self.auth_server.member.request(
             "POST", "/v1/auth/login", body, self.headers(csrf=False)
         )
         self.cookie = answer.headers.get("set-cookie", "").partition(";")[0]
@@ -56,14 +56,14 @@ class Page:
             found.append(("x-coordinator-csrf", "1"))
         return found
 
-    async def ask(self, method: str, target: str, body: Any = b"", **options: bool) -> Answer:
+    async def request(self, method: str, target: str, body: Any = b"", **options: bool) -> Answer:
         """Make a request."""
-        return await self.house.member.ask(method, target, body, self.headers(**options))
+        return await self.auth_server.member.request(method, target, body, self.headers(**options))
 
 
-async def test_a_browser_login_sets_a_protected_cookie(house: Guarded) -> None:
+async def test_a_browser_login_sets_a_protected_cookie(auth_server: Guarded) -> None:
     """A browser login sets a cookie that scripts can't read and other sites can't send."""
-    page = Page(house)
+    page = Page(auth_server)
     answer = await page.login()
     assert answer.status == 200
     assert answer.json["token"] == ""
@@ -71,43 +71,45 @@ async def test_a_browser_login_sets_a_protected_cookie(house: Guarded) -> None:
     assert name.startswith("coordinator_session=ey")
     assert {"HttpOnly", "SameSite=Strict", "Path=/"} < set(attributes)
     assert "Secure" not in attributes
-    who = (await page.ask("GET", "/v1/auth/whoami", csrf=False, origin=False)).json
+    who = (await page.request("GET", "/v1/auth/whoami", csrf=False, origin=False)).json
     assert (who["user"], who["roles"], who["enabled"]) == ("root", ["root"], True)
-    out = await page.ask("POST", "/v1/auth/logout")
+    out = await page.request("POST", "/v1/auth/logout")
     assert out.status == 204
     assert out.headers["set-cookie"].startswith("coordinator_session=; ")
     assert "Max-Age=0" in out.headers["set-cookie"]
 
 
-async def test_a_wrong_password_sets_no_cookie(house: Guarded) -> None:
+async def test_a_wrong_password_sets_no_cookie(auth_server: Guarded) -> None:
     """A rejected login sets no cookie."""
-    answer = await Page(house).login("wrong")
+    answer = await Page(auth_server).login("wrong")
     assert (answer.status, "set-cookie" in answer.headers) == (401, False)
 
 
-async def test_a_change_by_cookie_needs_a_header_and_our_origin(house: Guarded) -> None:
+async def test_a_change_by_cookie_needs_a_header_and_our_origin(auth_server: Guarded) -> None:
     """With a cookie, a change needs the header and the member's own origin; a read does not."""
-    page = Page(house)
+    page = Page(auth_server)
     await page.login()
-    assert (await page.ask("PUT", "/v1/kv/a", b"1")).status == 200
+    assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 200
     for options in ({"csrf": False}, {"origin": False}, {"csrf": False, "origin": False}):
-        refused = await page.ask("PUT", "/v1/kv/a", b"2", **options)
+        refused = await page.request("PUT", "/v1/kv/a", b"2", **options)
         assert refused.status == 403, options
-        logged_in = await page.ask("POST", "/v1/auth/logout", **options)
+        logged_in = await page.request("POST", "/v1/auth/logout", **options)
         assert logged_in.status == 403
-    assert (await page.ask("GET", "/v1/kv/a", csrf=False, origin=False)).json["value"] == "1"
+    assert (await page.request("GET", "/v1/kv/a", csrf=False, origin=False)).json["value"] == "1"
 
 
 @pytest.mark.parametrize(
     "origin",
     ["http://evil.example", "null", "http://127.0.0.1:1", "http://127.0.0.1.evil.example", "file:"],
 )
-async def test_cross_origin_use_of_the_cookie_is_rejected(house: Guarded, origin: str) -> None:
+async def test_cross_origin_use_of_the_cookie_is_rejected(
+    auth_server: Guarded, origin: str
+) -> None:
     """A page of another origin can neither write nor open a WebSocket with the cookie."""
-    page = Page(house)
+    page = Page(auth_server)
     await page.login()
     page.origin = origin
-    assert (await page.ask("PUT", "/v1/kv/a", b"3")).status == 403
+    assert (await page.request("PUT", "/v1/kv/a", b"3")).status == 403
     with pytest.raises(InvalidStatus) as refused:
         await upgraded(page, page.headers())
     assert refused.value.response.status_code == 403
@@ -118,15 +120,15 @@ async def upgraded(page: Page, headers: list[tuple[str, str]]) -> auth.Identity:
     answer = {name: text for name, text in headers if name in ("cookie",)}
     origin = dict(headers).get("origin")
     options: dict[str, Any] = {"additional_headers": answer, "origin": origin}
-    async with page.house.member.web_socket(greet=False, **options) as socket:
+    async with page.auth_server.member.web_socket(greet=False, **options) as socket:
         await socket.greet()
         found: auth.Identity = await socket.call(auth.WhoAmI(), auth.Identity)
         return found
 
 
-async def test_the_cookie_authenticates_a_same_origin_websocket(house: Guarded) -> None:
+async def test_the_cookie_authenticates_a_same_origin_websocket(auth_server: Guarded) -> None:
     """The cookie authenticates the dashboard's WebSocket if its origin is the member's own."""
-    page = Page(house)
+    page = Page(auth_server)
     await page.login()
     assert (await upgraded(page, page.headers())).user == "root"
     with pytest.raises(InvalidStatus) as refused:
@@ -139,52 +141,52 @@ async def test_an_allowed_origin_may_use_tokens_but_not_the_cookie(
 ) -> None:
     """Pages of an allowed origin may use tokens, but not the dashboard's cookie."""
     folder = tmp_path_factory.mktemp("allowed")
-    async with guarded(folder, allowed_origins=("https://tools.example",)) as house:
-        page = Page(house)
+    async with guarded(folder, allowed_origins=("https://tools.example",)) as auth_server:
+        page = Page(auth_server)
         await page.login()
         page.origin = "https://tools.example"
-        assert (await page.ask("PUT", "/v1/kv/a", b"1")).status == 403
+        assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 403
         headers = [("origin", page.origin)]
-        assert (await house.ask("PUT", "/v1/kv/a", b"1", headers=headers)).status == 200
+        assert (await auth_server.request("PUT", "/v1/kv/a", b"1", headers=headers)).status == 200
 
 
-async def test_a_rebound_host_name_is_refused(house: Guarded) -> None:
+async def test_a_rebound_host_name_is_refused(auth_server: Guarded) -> None:
     """A foreign name that resolves to this member (DNS rebinding) is rejected, except by probes."""
     for target in ("/", "/v1/auth/whoami", "/v1/auth/login", "/v1/kv", "/openapi.json", "/v1/ws"):
         for host in ("evil.example", "evil.example:2379", "localhost.evil.example"):
-            answer = await house.member.ask("GET", target, b"", [("host", host)])
+            answer = await auth_server.member.request("GET", target, b"", [("host", host)])
             assert answer.status == 403, (target, host)
 
 
-async def test_a_token_takes_precedence_over_the_cookie(house: Guarded) -> None:
+async def test_a_token_takes_precedence_over_the_cookie(auth_server: Guarded) -> None:
     """An invalid token is rejected even beside a valid cookie; so is a request with two tokens."""
-    page = Page(house)
+    page = Page(auth_server)
     await page.login()
     headers = [*page.headers(), ("authorization", "Bearer wrong")]
-    assert (await house.member.ask("GET", "/v1/users", b"", headers)).status == 401
-    good = ("authorization", f"Bearer {house.root}")
-    assert (await house.member.ask("GET", "/v1/users", b"", [good, good])).status == 401
-    assert (await house.member.ask("GET", "/v1/users", b"", [good])).status == 200
+    assert (await auth_server.member.request("GET", "/v1/users", b"", headers)).status == 401
+    good = ("authorization", f"Bearer {auth_server.root}")
+    assert (await auth_server.member.request("GET", "/v1/users", b"", [good, good])).status == 401
+    assert (await auth_server.member.request("GET", "/v1/users", b"", [good])).status == 200
 
 
-async def test_a_hostile_name_is_returned_as_json_never_as_html(house: Guarded) -> None:
+async def test_a_hostile_name_is_returned_as_json_never_as_html(auth_server: Guarded) -> None:
     """A hostile name is returned as JSON with its content type, never as part of a page."""
     name = "%3Cscript%3Ealert(1)%3C%2Fscript%3E"
     for target in (f"/v1/users/{name}", f"/v1/kv/{name}", f"/{name}"):
-        answer = await house.ask("GET", target)
+        answer = await auth_server.request("GET", target)
         assert answer.status == 404
         assert answer.headers["content-type"] == "application/json"
         assert answer.headers["x-content-type-options"] == "nosniff"
 
 
 async def test_an_origin_behind_a_tls_proxy_must_be_allowed(
-    house: Guarded, tmp_path_factory: pytest.TempPathFactory
+    auth_server: Guarded, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     """An origin whose scheme differs from the connection's is rejected unless it is allowed."""
-    page = Page(house)
+    page = Page(auth_server)
     await page.login()
     page.origin = f"https://{page.host}"
-    assert (await page.ask("PUT", "/v1/kv/a", b"1")).status == 403
+    assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 403
     with pytest.raises(InvalidStatus) as refused:
         await upgraded(page, page.headers())
     assert refused.value.response.status_code == 403
@@ -195,7 +197,7 @@ async def test_an_origin_behind_a_tls_proxy_must_be_allowed(
         page.host = "localhost"
         answer = await page.login()
         assert answer.headers["set-cookie"].endswith("; Secure")
-        assert (await page.ask("PUT", "/v1/kv/a", b"1")).status == 200
+        assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 200
         for other in ("http://tools.example", "https://tools.example"):
             page.origin = other
-            assert (await page.ask("PUT", "/v1/kv/a", b"2")).status == 403
+            assert (await page.request("PUT", "/v1/kv/a", b"2")).status == 403

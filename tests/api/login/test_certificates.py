@@ -30,18 +30,18 @@ class Client:
         self.context.load_cert_chain(*authority.issue(name))
         self._port = member.port
 
-    async def ask(self, method: str, target: str, body: Any = b"", **headers: str) -> Answer:
+    async def request(self, method: str, target: str, body: Any = b"", **headers: str) -> Answer:
         """Make a request."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self._port, ssl=self.context)
         try:
-            return await Raw(reader, writer).ask(method, target, body, list(headers.items()))
+            return await Raw(reader, writer).request(method, target, body, list(headers.items()))
         finally:
             writer.close()
             await writer.wait_closed()
 
     async def user(self) -> str:
         """Ask whom the member takes it for."""
-        found: str = (await self.ask("GET", "/v1/auth/whoami")).json["user"]
+        found: str = (await self.request("GET", "/v1/auth/whoami")).json["user"]
         return found
 
     def socket(self) -> connect:
@@ -69,19 +69,19 @@ async def test_a_client_certificate_authenticates_a_user(tmp_path: Path) -> None
     async with running(tmp_path / "data", **settings) as member:
         root, web, other = (Client(member, authority, name) for name in ("root", "web-1", "other"))
         assert await root.user() == ""  # Authentication is off: nobody is asked.
-        initialized = await root.ask("POST", "/v1/auth/init", {"password": PASSWORD})
+        initialized = await root.request("POST", "/v1/auth/init", {"password": PASSWORD})
         assert initialized.status == 200
         assert [await one.user() for one in (root, web, other)] == ["root", "", ""]
         body = {"user": "web", "no_password": True, "certificate_names": ["web-1"]}
-        assert (await root.ask("POST", "/v1/users", body)).status == 201
+        assert (await root.request("POST", "/v1/users", body)).status == 201
         assert [await one.user() for one in (root, web, other)] == ["root", "web", ""]
-        assert (await web.ask("PUT", "/v1/kv/a", b"1")).status == 403
-        assert (await other.ask("PUT", "/v1/kv/a", b"1")).status == 401
-        assert (await root.ask("PUT", "/v1/kv/a", b"1")).status == 200
-        wrong = await root.ask("PUT", "/v1/kv/a", b"1", authorization="Bearer wrong")
+        assert (await web.request("PUT", "/v1/kv/a", b"1")).status == 403
+        assert (await other.request("PUT", "/v1/kv/a", b"1")).status == 401
+        assert (await root.request("PUT", "/v1/kv/a", b"1")).status == 200
+        wrong = await root.request("PUT", "/v1/kv/a", b"1", authorization="Bearer wrong")
         assert wrong.status == 401
         login = {"user": "root", "password": PASSWORD, "cookie": True}
-        answer = await other.ask("POST", "/v1/auth/login", login)
+        answer = await other.request("POST", "/v1/auth/login", login)
         assert "; Secure" in answer.headers["set-cookie"]
 
         async with web.socket() as inner:
@@ -91,11 +91,11 @@ async def test_a_client_certificate_authenticates_a_user(tmp_path: Path) -> None
             refused = await socket.call(Put(b"a", b"2"))
             assert isinstance(refused, Failure)
             assert refused.code == "permission_denied"
-            assert (await root.ask("PUT", "/v1/users/web/roles/root")).status == 200
+            assert (await root.request("PUT", "/v1/users/web/roles/root")).status == 200
             (watch,) = await socket.send(Watch(b"a"))
             await socket.answers([watch])
             names = {"certificate_names": ["web-2"]}
-            changed = await root.ask("PUT", "/v1/users/web/certificates", names)
+            changed = await root.request("PUT", "/v1/users/web/certificates", names)
             assert changed.status == 200
             ended = await socket.item()
             assert isinstance(ended, Failure)

@@ -26,19 +26,19 @@ from tests.support.waiting import until
 HOUR_MS = 3_600_000
 
 
-async def renewed(house: Guarded, token: str) -> str:
+async def renewed(auth_server: Guarded, token: str) -> str:
     """Renew a cookie at a member; return the new token, or an empty string if it is refused."""
-    own = f"127.0.0.1:{house.member.port}"
+    own = f"127.0.0.1:{auth_server.member.port}"
     page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
     page.append(("cookie", f"coordinator_session={token}"))
-    answer = await house.member.ask("POST", "/v1/auth/renew", b"", page)
+    answer = await auth_server.member.request("POST", "/v1/auth/renew", b"", page)
     assert answer.status in (200, 401)
     return answer.headers.get("set-cookie", "").partition("=")[2].partition(";")[0]
 
 
-async def accepts(house: Guarded, token: str) -> bool:
+async def accepts(auth_server: Guarded, token: str) -> bool:
     """Return whether a member serves a linearizable read with a token."""
-    status = (await house.ask("GET", "/v1/kv/app/a", token=token)).status
+    status = (await auth_server.request("GET", "/v1/kv/app/a", token=token)).status
     assert token
     assert status in (401, 404)
     return status == 404
@@ -62,21 +62,29 @@ async def test_every_member_and_front_end_refuses_the_token(tmp_path: Path, kind
             now = int(time.time())
             claims = {"iss": "https://id", "aud": "us", "sub": "ana", "iat": now, "exp": now + 600}
             token = keys.token({"alg": "RS256", "kid": public["kid"]}, claims, keys.rsa_key())
-        for house in (second, third):
-            assert (await house.ask("GET", "/v1/auth/whoami", token=token)).json["scope"] == ""
+        for auth_server in (second, third):
+            assert (await auth_server.request("GET", "/v1/auth/whoami", token=token)).json[
+                "scope"
+            ] == ""
         node = third.member.node
         caller = third.member.serving.authenticator.identify(token, "127.0.0.1:1")
         async with second.member.web_socket(greet=False) as socket:
             await socket.call(Reauthenticate(token))
             await socket.greet()
             assert not isinstance(await socket.call(Watch(b"app/b")), Failure)
-            assert (await first.ask("POST", "/v1/auth/logout", token=token)).status == 204
-            for house in (third, second, first):
-                assert (await house.ask("PUT", "/v1/kv/app/a", b"1", token=token)).status == 401
-                assert (await house.ask("GET", "/v1/auth/whoami", token=token)).status == 401
-                gateway = await house.ask("POST", "/v3/kv/range", {"key": "YXBwL2E="}, token=token)
+            assert (await first.request("POST", "/v1/auth/logout", token=token)).status == 204
+            for auth_server in (third, second, first):
+                assert (
+                    await auth_server.request("PUT", "/v1/kv/app/a", b"1", token=token)
+                ).status == 401
+                assert (
+                    await auth_server.request("GET", "/v1/auth/whoami", token=token)
+                ).status == 401
+                gateway = await auth_server.request(
+                    "POST", "/v3/kv/range", {"key": "YXBwL2E="}, token=token
+                )
                 assert gateway.status == 401
-                assert (await house.ask("GET", "/v1/kv/app/a", token=other)).status == 404
+                assert (await auth_server.request("GET", "/v1/kv/app/a", token=other)).status == 404
             assert isinstance(await socket.item(), Failure)
             assert (await socket.call(Put(b"app/a", b"1"))).code == "unauthenticated"
         with pytest.raises(Unauthenticated):
@@ -90,9 +98,9 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
     """A member that is cut off renews no cookie, and answers a logout with an error although it
     refuses the token itself. Repeated later, the logout reaches the others."""
     async with together(tmp_path, password_cost=COST) as cluster:
-        houses = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
+        auth_servers = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
         name = cluster.follower()
-        alone, leader = houses[name], houses[cluster.leader()]
+        alone, leader = auth_servers[name], auth_servers[cluster.leader()]
         token = await alone.token("root")
         successor = await renewed(alone, token)
         cluster.cut_off(name)
@@ -102,17 +110,20 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
         page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
         page.append(("cookie", f"coordinator_session={token}"))
         renewal, logout = await asyncio.gather(
-            *(alone.member.ask("POST", f"/v1/auth/{to}", b"", page) for to in ("renew", "logout"))
+            *(
+                alone.member.request("POST", f"/v1/auth/{to}", b"", page)
+                for to in ("renew", "logout")
+            )
         )
         assert (renewal.status, logout.status) == (503, 503)
         assert "Max-Age=0" in logout.headers["set-cookie"]
         cluster.switchboard.heal_all()
         await until(lambda: not leader_watch.is_leaderless)
-        assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
+        assert (await alone.request("GET", "/v1/kv/a", token=token)).status == 401
         assert not await accepts(alone, successor)
-        assert (await leader.ask("GET", "/v1/kv/a", token=token)).status == 404
-        assert (await alone.ask("POST", "/v1/auth/logout", token=token)).status == 204
-        assert (await leader.ask("GET", "/v1/kv/a", token=token)).status == 401
+        assert (await leader.request("GET", "/v1/kv/a", token=token)).status == 404
+        assert (await alone.request("POST", "/v1/auth/logout", token=token)).status == 204
+        assert (await leader.request("GET", "/v1/kv/a", token=token)).status == 401
 
 
 async def test_a_simple_token_stays_revoked_after_its_logout_has_expired(
@@ -124,37 +135,37 @@ async def test_a_simple_token_stays_revoked_after_its_logout_has_expired(
     ahead_ms, now_ms = 0, authentication.now_ms
     monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
     async with together(tmp_path, password_cost=COST, auth_token="simple,ttl=10m") as cluster:
-        houses = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
+        auth_servers = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
         name = cluster.follower()
-        alone, leader = houses[name], houses[cluster.leader()]
+        alone, leader = auth_servers[name], auth_servers[cluster.leader()]
         token = await alone.token("root")
         store = leader.member.node.machine.auth
 
         async def pass_a_lifetime() -> None:
             nonlocal ahead_ms
             for _ in range(2):
-                assert (await leader.ask("GET", "/v1/kv/a")).status == 404
+                assert (await leader.request("GET", "/v1/kv/a")).status == 404
                 ahead_ms += 6 * 60_000
                 alone.member.serving.authenticator.identify(token, "127.0.0.1:1")
 
         await pass_a_lifetime()
         cluster.cut_off(name)
-        assert (await leader.ask("POST", "/v1/auth/logout", token=token)).status == 204
+        assert (await leader.request("POST", "/v1/auth/logout", token=token)).status == 204
         assert len(store.users["root"].logouts) == 1
         await pass_a_lifetime()
         await until(lambda: not store.users["root"].logouts)
         cluster.switchboard.heal_all()
         await until(lambda: bool(alone.member.node.machine.auth.users["root"].dropped_logouts))
-        assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
-        assert (await leader.ask("GET", "/v1/kv/a")).status == 404
+        assert (await alone.request("GET", "/v1/kv/a", token=token)).status == 401
+        assert (await leader.request("GET", "/v1/kv/a")).status == 404
 
 
 async def test_a_logout_ends_the_whole_login_and_no_other(tmp_path: Path) -> None:
     """Renewal leaves the old token valid. A logout with any token of a login ends its earlier,
     later and parallel tokens and their streams on every member, but none of another login."""
     async with together(tmp_path, password_cost=COST) as cluster:
-        houses = await guard(cluster.members.values())
-        first, second, third = houses
+        auth_servers = await guard(cluster.members.values())
+        first, second, third = auth_servers
         logins = []
         for _ in range(4):
             original = await first.token("root")
@@ -168,11 +179,11 @@ async def test_a_logout_ends_the_whole_login_and_no_other(tmp_path: Path) -> Non
                 await socket.call(Reauthenticate(tokens[position - 1]))
                 await socket.greet()
                 assert not isinstance(await socket.call(Watch(b"app/b")), Failure)
-                logout = await first.ask("POST", "/v1/auth/logout", token=tokens[position])
+                logout = await first.request("POST", "/v1/auth/logout", token=tokens[position])
                 assert logout.status == 204
-                for house in houses:
-                    assert not any([await accepts(house, token) for token in tokens])
-                    assert not any([await renewed(house, token) for token in tokens])
+                for auth_server in auth_servers:
+                    assert not any([await accepts(auth_server, token) for token in tokens])
+                    assert not any([await renewed(auth_server, token) for token in tokens])
                 assert isinstance(await socket.item(), Failure)
 
 
@@ -184,20 +195,20 @@ async def test_a_logout_outlasts_every_token_of_its_login(
     clock has removed the logout early. With a correct clock, an older login goes on."""
     ahead_ms, now_ms = 0, authentication.now_ms
     monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
-    async with guarded(tmp_path) as house:
-        older, original = await house.token("root"), await house.token("root")
+    async with guarded(tmp_path) as auth_server:
+        older, original = await auth_server.token("root"), await auth_server.token("root")
         ahead_ms = HOUR_MS * 3 // 4
-        older, successor = await renewed(house, older), await renewed(house, original)
-        assert (await house.ask("POST", "/v1/auth/logout", token=original)).status == 204
-        node = house.member.node
+        older, successor = await renewed(auth_server, older), await renewed(auth_server, original)
+        assert (await auth_server.request("POST", "/v1/auth/logout", token=original)).status == 204
+        node = auth_server.member.node
         if is_clock_wrong:
             ahead_ms = 14 * HOUR_MS
             await until(lambda: not node.machine.auth.users["root"].logouts)
         ahead_ms = HOUR_MS * 3 // 2
         await node.execute(LogoutsExpire(["root"], authentication.now_ms()))
-        assert not await accepts(house, successor)
-        assert not await renewed(house, successor)
-        assert is_clock_wrong or await accepts(house, await renewed(house, older))
+        assert not await accepts(auth_server, successor)
+        assert not await renewed(auth_server, successor)
+        assert is_clock_wrong or await accepts(auth_server, await renewed(auth_server, older))
 
 
 async def test_a_cut_off_member_serves_only_serializable_reads_after_a_logout(
@@ -206,20 +217,20 @@ async def test_a_cut_off_member_serves_only_serializable_reads_after_a_logout(
     """A member that has not applied a logout accepts the token for serializable reads, but for no
     other read and no write. Once it has caught up, it refuses serializable reads too."""
     async with together(tmp_path, password_cost=COST) as cluster:
-        houses = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
+        auth_servers = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
         name = cluster.follower()
-        alone, leader = houses[name], houses[cluster.leader()]
+        alone, leader = auth_servers[name], auth_servers[cluster.leader()]
         token, stale_read = await alone.token("root"), "/v1/kv/a?serializable=true"
         cluster.cut_off(name)
-        assert (await leader.ask("POST", "/v1/auth/logout", token=token)).status == 204
+        assert (await leader.request("POST", "/v1/auth/logout", token=token)).status == 204
         leader_watch = alone.member.node.cluster.leader_watch
         await until(lambda: leader_watch.is_leaderless)
-        assert (await alone.ask("GET", stale_read, token=token)).status == 404
+        assert (await alone.request("GET", stale_read, token=token)).status == 404
         answers = await asyncio.gather(
-            alone.ask("GET", "/v1/kv/a", token=token),
-            alone.ask("PUT", "/v1/kv/a", b"1", token=token),
+            alone.request("GET", "/v1/kv/a", token=token),
+            alone.request("PUT", "/v1/kv/a", b"1", token=token),
         )
         assert [answer.status for answer in answers] == [503, 503]
         cluster.switchboard.heal_all()
         await until(lambda: bool(alone.member.node.machine.auth.users["root"].logouts))
-        assert (await alone.ask("GET", stale_read, token=token)).status == 401
+        assert (await alone.request("GET", stale_read, token=token)).status == 401

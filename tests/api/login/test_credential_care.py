@@ -52,49 +52,49 @@ def action(name: str) -> dict[str, Any]:
     return {"domain": {"action": name}}
 
 
-def url_of(house: Guarded) -> str:
-    return f"http://127.0.0.1:{house.member.port}"
+def url_of(auth_server: Guarded) -> str:
+    return f"http://127.0.0.1:{auth_server.member.port}"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def house(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
+async def auth_server(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
     """Run a member with authentication on."""
     async with guarded(tmp_path_factory.mktemp("member"), domains=apis()) as made:
         yield made
 
 
-async def test_a_user_changes_its_own_password(house: Guarded) -> None:
+async def test_a_user_changes_its_own_password(auth_server: Guarded) -> None:
     """The client goes on with the new password; the old one and its tokens are invalid."""
-    await house.add_user("ann")
-    token = await house.token("ann")
-    async with Client(url_of(house), auth=Password("ann", PASSWORD)) as client:
+    await auth_server.add_user("ann")
+    token = await auth_server.token("ann")
+    async with Client(url_of(auth_server), auth=Password("ann", PASSWORD)) as client:
         await client.auth.change_password("ann", "second")
         await client.auth.change_password("ann", "third")
         assert (await client.auth.user("ann")).user == "ann"
-    assert (await house.login("ann", "third")).status == 200
-    assert (await house.login("ann")).status == 401
-    assert (await house.ask("GET", "/v1/users/ann", token=token)).status == 401
+    assert (await auth_server.login("ann", "third")).status == 200
+    assert (await auth_server.login("ann")).status == 401
+    assert (await auth_server.request("GET", "/v1/users/ann", token=token)).status == 401
 
 
-async def test_an_ended_token_identifies_nobody(house: Guarded) -> None:
+async def test_an_ended_token_identifies_nobody(auth_server: Guarded) -> None:
     """`whoami` refuses it, and a client that reconnects with it falls back to its password."""
-    await house.add_user("ida")
-    token = await house.token("ida")
-    async with Client(url_of(house), auth=Password("ida", PASSWORD)) as client:
-        await house.ask("PUT", "/v1/users/ida/password", {"password": PASSWORD})
-        assert (await house.ask("GET", "/v1/auth/whoami", token=token)).status == 401
+    await auth_server.add_user("ida")
+    token = await auth_server.token("ida")
+    async with Client(url_of(auth_server), auth=Password("ida", PASSWORD)) as client:
+        await auth_server.request("PUT", "/v1/users/ida/password", {"password": PASSWORD})
+        assert (await auth_server.request("GET", "/v1/auth/whoami", token=token)).status == 401
         with pytest.MonkeyPatch.context() as patch:
             lose_next_answer(patch)
             assert (await client.auth.user("ida")).user == "ida"
 
 
-async def test_the_token_of_a_deleted_user_identifies_nobody(house: Guarded) -> None:
+async def test_the_token_of_a_deleted_user_identifies_nobody(auth_server: Guarded) -> None:
     """`whoami` refuses it, and a backup names its permission."""
-    await house.add_user("gone")
-    token = await house.token("gone")
-    await house.ask("DELETE", "/v1/users/gone")
-    assert (await house.ask("GET", "/v1/auth/whoami", token=token)).status == 401
-    assert b"needs backup:save" in (await house.ask("GET", BACKUP, token=token)).body
+    await auth_server.add_user("gone")
+    token = await auth_server.token("gone")
+    await auth_server.request("DELETE", "/v1/users/gone")
+    assert (await auth_server.request("GET", "/v1/auth/whoami", token=token)).status == 401
+    assert b"needs backup:save" in (await auth_server.request("GET", BACKUP, token=token)).body
 
 
 def lose_next_answer(patch: pytest.MonkeyPatch) -> None:
@@ -107,24 +107,26 @@ def lose_next_answer(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WebSocket, "data_received", lose)
 
 
-async def test_a_client_survives_the_lost_answer_to_its_password_change(house: Guarded) -> None:
+async def test_a_client_survives_the_lost_answer_to_its_password_change(
+    auth_server: Guarded,
+) -> None:
     """It logs in with the new password, and its retry gets the outcome of the first attempt."""
-    await house.add_user("leo")
-    async with Client(url_of(house), auth=Password("leo", PASSWORD)) as client:
+    await auth_server.add_user("leo")
+    async with Client(url_of(auth_server), auth=Password("leo", PASSWORD)) as client:
         await client.auth.user("leo")
         with pytest.MonkeyPatch.context() as patch:
             lose_next_answer(patch)
             await client.auth.change_password("leo", "second")
-        assert (await house.login("leo", "second")).status == 200
+        assert (await auth_server.login("leo", "second")).status == 200
         assert (await client.auth.user("leo")).user == "leo"
 
 
-async def test_a_token_alone_changes_no_password(house: Guarded) -> None:
+async def test_a_token_alone_changes_no_password(auth_server: Guarded) -> None:
     """It needs the current password and an unlimited credential, and works only for oneself."""
-    await house.add_user("bob")
-    await house.add_user("other")
-    token = await house.token("bob")
-    key = (await house.ask("POST", "/v1/api-keys", {"user": "bob"})).json["secret"]
+    await auth_server.add_user("bob")
+    await auth_server.add_user("other")
+    token = await auth_server.token("bob")
+    key = (await auth_server.request("POST", "/v1/api-keys", {"user": "bob"})).json["secret"]
     for user, body, credential, status in (
         ("bob", {"password": "new"}, token, 403),
         ("bob", CHANGE | {"current_password": "wrong"}, token, 403),
@@ -133,16 +135,18 @@ async def test_a_token_alone_changes_no_password(house: Guarded) -> None:
         ("other", CHANGE, token, 403),
         ("bob", CHANGE, token, 200),
     ):
-        answer = await house.ask("PUT", f"/v1/users/{user}/password", body, token=credential)
+        answer = await auth_server.request(
+            "PUT", f"/v1/users/{user}/password", body, token=credential
+        )
         assert answer.status == status, (body, answer.body)
 
 
-async def test_wrong_current_passwords_are_limited_like_logins(house: Guarded) -> None:
+async def test_wrong_current_passwords_are_limited_like_logins(auth_server: Guarded) -> None:
     """They use up the same attempts."""
-    await house.add_user("eve")
-    token, body = await house.token("eve"), CHANGE | {"current_password": "wrong"}
+    await auth_server.add_user("eve")
+    token, body = await auth_server.token("eve"), CHANGE | {"current_password": "wrong"}
     statuses = [
-        (await house.ask("PUT", "/v1/users/eve/password", body, token=token)).status
+        (await auth_server.request("PUT", "/v1/users/eve/password", body, token=token)).status
         for _ in range(2 * PAIR_BURST)
     ]
     assert (statuses[0], 429 in statuses) == (403, True)
@@ -160,52 +164,54 @@ async def test_the_new_commands_wait_for_format_6() -> None:
             assert (formats.refusal(machine, command) is None) == (machine.format == 6)
 
 
-async def test_a_backup_needs_its_own_permission(house: Guarded, tmp_path: Path) -> None:
+async def test_a_backup_needs_its_own_permission(auth_server: Guarded, tmp_path: Path) -> None:
     """No permission of earlier releases includes it, and the file lets nobody sign a token."""
-    await house.add_user("job", action("backup:save"))
-    await house.add_user("operator", action("cluster:*"), action("auth:*"))
-    async with Client(url_of(house), auth=Password("operator", PASSWORD)) as client:
+    await auth_server.add_user("job", action("backup:save"))
+    await auth_server.add_user("operator", action("cluster:*"), action("auth:*"))
+    async with Client(url_of(auth_server), auth=Password("operator", PASSWORD)) as client:
         with pytest.raises(PermissionDenied, match="needs backup:save"):
             await client.cluster.snapshot(tmp_path / "refused")
-    async with Client(url_of(house), auth=Password("job", PASSWORD)) as client:
+    async with Client(url_of(auth_server), auth=Password("job", PASSWORD)) as client:
         await client.cluster.snapshot(tmp_path / "backup")
-    secrets = house.member.node.machine.auth.token_keys.values()
+    secrets = auth_server.member.node.machine.auth.token_keys.values()
     assert secrets
     assert not any(secret in (tmp_path / "backup").read_bytes() for secret in secrets)
 
 
 async def test_a_backup_is_authorized_by_the_state_that_it_holds(
-    house: Guarded, monkeypatch: pytest.MonkeyPatch
+    auth_server: Guarded, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A member that learns of a revocation while it catches up refuses the backup."""
-    await house.add_user("late", action("backup:save"))
+    await auth_server.add_user("late", action("backup:save"))
 
     async def catch_up(node: object) -> None:
-        await house.ask("DELETE", "/v1/users/late/roles/late")
+        await auth_server.request("DELETE", "/v1/users/late/roles/late")
 
     monkeypatch.setattr(maintenance, "fresh_within_timeout", catch_up)
-    assert (await house.ask("GET", BACKUP, token=await house.token("late"))).status == 403
+    assert (
+        await auth_server.request("GET", BACKUP, token=await auth_server.token("late"))
+    ).status == 403
 
 
 async def test_the_largest_objects_are_authorized_after_counting(
-    house: Guarded, monkeypatch: pytest.MonkeyPatch
+    auth_server: Guarded, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A permission that is revoked while the totals catch up gets no names."""
-    await house.add_user("slow", action("cluster:read"))
+    await auth_server.add_user("slow", action("cluster:read"))
 
     async def catch_up(totals: object) -> None:
-        await house.ask("DELETE", "/v1/users/slow/roles/slow")
+        await auth_server.request("DELETE", "/v1/users/slow/roles/slow")
 
     monkeypatch.setattr("coordinator.api.totals.follower.TallyFollower.catch_up", catch_up)
-    token = await house.token("slow")
-    assert (await house.ask("GET", "/v1/cluster/largest", token=token)).status == 403
+    token = await auth_server.token("slow")
+    assert (await auth_server.request("GET", "/v1/cluster/largest", token=token)).status == 403
 
 
-async def test_only_root_hands_out_backups(house: Guarded) -> None:
+async def test_only_root_hands_out_backups(auth_server: Guarded) -> None:
     """`auth:admin` can neither grant the permission nor become a user who has it."""
-    await house.add_user("saver", action("backup:save"))
-    await house.add_user("admin", action("auth:admin"))
-    token = await house.token("admin")
+    await auth_server.add_user("saver", action("backup:save"))
+    await auth_server.add_user("admin", action("auth:admin"))
+    token = await auth_server.token("admin")
     for method, target, body in (
         ("POST", "/v1/roles/admin/grant", action("backup:save")),
         ("POST", "/v1/roles/admin/grant", action("backup:*")),
@@ -217,15 +223,15 @@ async def test_only_root_hands_out_backups(house: Guarded) -> None:
         ("POST", "/v1/api-keys", {"user": "saver"}),
         ("GET", BACKUP, b""),
     ):
-        assert (await house.ask(method, target, body, token=token)).status == 403, target
+        assert (await auth_server.request(method, target, body, token=token)).status == 403, target
 
 
-async def test_a_refusal_names_only_what_the_request_names(house: Guarded) -> None:
+async def test_a_refusal_names_only_what_the_request_names(auth_server: Guarded) -> None:
     """It names keys and objects, but not the pattern of a group that the caller may not read."""
-    await house.add_user("team", {"domain": {"action": "topic:subscribe", "name": "own"}})
+    await auth_server.add_user("team", {"domain": {"action": "topic:subscribe", "name": "own"}})
     async with (
-        Client(url_of(house), auth=Password("root", PASSWORD)) as root,
-        Client(url_of(house), auth=Password("team", PASSWORD)) as client,
+        Client(url_of(auth_server), auth=Password("root", PASSWORD)) as root,
+        Client(url_of(auth_server), auth=Password("team", PASSWORD)) as client,
     ):
         with pytest.raises(PermissionDenied, match="read on the keys from 'a/' up to 'a0'") as keys:
             await client.kv.range(prefix="a/")
@@ -241,9 +247,11 @@ async def test_a_refusal_names_only_what_the_request_names(house: Guarded) -> No
         assert (await client.cluster.blame(domain="consumers", name="group")).lines == []
 
 
-async def test_a_slow_login_is_no_outage(house: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_slow_login_is_no_outage(
+    auth_server: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The connect timeout does not run while the member verifies the password."""
-    passwords = house.member.serving.authenticator.credentials.passwords
+    passwords = auth_server.member.serving.authenticator.credentials.passwords
     matches, connect_timeout = passwords.matches, 1.0
 
     async def slowly(*arguments: str) -> bool:
@@ -252,48 +260,50 @@ async def test_a_slow_login_is_no_outage(house: Guarded, monkeypatch: pytest.Mon
 
     monkeypatch.setattr(passwords, "matches", slowly)
     login = Password("root", PASSWORD)
-    async with Client(url_of(house), auth=login, connect_timeout=connect_timeout) as client:
+    async with Client(url_of(auth_server), auth=login, connect_timeout=connect_timeout) as client:
         assert (await client.auth.whoami()).user == "root"
 
 
 async def test_root_gets_a_new_password_through_a_follower(tmp_path: Path) -> None:
     """All members accept it, keep their data and equal hash chains, and record the change."""
     async with together(tmp_path, password_cost=COST) as cluster:
-        houses = await guard(cluster.members.values())
-        await houses[0].ask("PUT", "/v1/kv/kept", b"1")
+        auth_servers = await guard(cluster.members.values())
+        await auth_servers[0].request("PUT", "/v1/kv/kept", b"1")
         name, new_hash = cluster.follower(), hash_password("new", b"salt", COST)
         await asyncio.to_thread(reset, tmp_path / name, new_hash, PATIENCE_SECONDS)
-        for house in houses:
-            house.root = await house.token("root", "new")
-            assert (await house.login("root")).status == 401
-            assert (await house.ask("GET", "/v1/kv/kept")).status == 200
-        [line, *_] = (await houses[0].ask("GET", "/v1/cluster/blame?domain=auth")).json["lines"]
+        for auth_server in auth_servers:
+            auth_server.root = await auth_server.token("root", "new")
+            assert (await auth_server.login("root")).status == 401
+            assert (await auth_server.request("GET", "/v1/kv/kept")).status == 200
+        [line, *_] = (await auth_servers[0].request("GET", "/v1/cluster/blame?domain=auth")).json[
+            "lines"
+        ]
         assert line["operation"] == "users.change_password"
         assert line["origin"].startswith("reset-root-password by ")
         assert line["origin"].endswith(f" on member {name}")
-        machines = [house.member.node.machine for house in houses]
+        machines = [auth_server.member.node.machine for auth_server in auth_servers]
         await until(lambda: len({machine.index for machine in machines}) == 1)
         assert len({machine.chain for machine in machines}) == 1
         assert not (tmp_path / name / files.REQUEST).exists()
 
 
-async def test_an_abandoned_reset_changes_nothing(house: Guarded, tmp_path: Path) -> None:
+async def test_an_abandoned_reset_changes_nothing(auth_server: Guarded, tmp_path: Path) -> None:
     """The command withdraws a request that nobody takes, and a member ignores an expired one."""
     (tmp_path / files.STATE).touch()
     with pytest.raises(CommandError, match="the password is unchanged"):
         reset(tmp_path, "hash", 0)
     assert not (tmp_path / files.REQUEST).exists()
-    folder = Path(house.member.node.config.data_dir)
+    folder = Path(auth_server.member.node.config.data_dir)
     with files.try_lock(folder):
         files.write_request(folder, files.ResetRequest("id", "hash", 1, "somebody"))
         await until((folder / files.RESULT).exists)
     assert files.take_result(folder, "id") == files.ResetResult("id", EXPIRED)
-    assert (await house.login("root")).status == 200
+    assert (await auth_server.login("root")).status == 200
 
 
-async def test_the_request_of_a_killed_command_is_dropped(house: Guarded) -> None:
+async def test_the_request_of_a_killed_command_is_dropped(auth_server: Guarded) -> None:
     """It has not expired, but nobody waits for it; no file stays behind."""
-    node = house.member.node
+    node = auth_server.member.node
     folder, revision = Path(node.config.data_dir), node.machine.auth.revision
     files.write_request(folder, files.ResetRequest("id", "hash", 1 << 60, "somebody"))
     await RootReset(node, lambda: 0)._serve()
@@ -329,7 +339,7 @@ async def test_another_user_of_the_machine_resets_nothing(
 async def test_a_reset_works_after_the_members_uid_has_changed(tmp_path: Path) -> None:
     """The database still belongs to the earlier user, and the member reads it through its group."""
     async with running(tmp_path, password_cost=COST) as member:
-        await member.ask("POST", "/v1/auth/init", {"password": PASSWORD})
+        await member.request("POST", "/v1/auth/init", {"password": PASSWORD})
     os.chown(tmp_path / files.STATE, 4001, 4002)
     os.chmod(tmp_path / files.STATE, 0o660)
     files.write_request(tmp_path, files.ResetRequest("id", "hash", 1, "somebody"))
@@ -344,57 +354,57 @@ async def test_a_reset_works_after_the_members_uid_has_changed(tmp_path: Path) -
 
 @pytest.mark.parametrize("method", ["HashKV", "Hash", "Defragment"])
 async def test_a_lagging_member_refuses_a_revoked_operator(
-    house: Guarded, monkeypatch: pytest.MonkeyPatch, method: str
+    auth_server: Guarded, monkeypatch: pytest.MonkeyPatch, method: str
 ) -> None:
     """It learns of the revocation while it catches up, before it answers etcd's call."""
-    await house.add_user(method, action("cluster:*"))
-    path, token = f"/etcdserverpb.Maintenance/{method}", ("token", await house.token(method))
+    await auth_server.add_user(method, action("cluster:*"))
+    path, token = f"/etcdserverpb.Maintenance/{method}", ("token", await auth_server.token(method))
 
     async def catch_up(node: object) -> None:
-        await house.ask("DELETE", f"/v1/users/{method}/roles/{method}")
+        await auth_server.request("DELETE", f"/v1/users/{method}/roles/{method}")
 
-    async with connected(house.member.port) as grpc:
+    async with connected(auth_server.member.port) as grpc:
         await grpc.call(path, token)
         monkeypatch.setattr("coordinator.server.etcd.authorization.fresh", catch_up)
         with pytest.raises(Exception, match="permission denied"):
             await grpc.call(path, token)
 
 
-async def test_the_permission_covers_etcds_snapshot(house: Guarded) -> None:
+async def test_the_permission_covers_etcds_snapshot(auth_server: Guarded) -> None:
     """The gRPC call follows the same rule as the HTTP route."""
-    await house.add_user("grpc-job", action("backup:save"))
-    await house.add_user("grpc-operator", action("cluster:*"))
+    await auth_server.add_user("grpc-job", action("backup:save"))
+    await auth_server.add_user("grpc-operator", action("cluster:*"))
     path = "/etcdserverpb.Maintenance/Snapshot"
-    async with connected(house.member.port) as grpc:
+    async with connected(auth_server.member.port) as grpc:
         with pytest.raises(Exception, match="auth: permission denied"):
-            await grpc.call(path, ("token", await house.token("grpc-operator")))
-        talk = grpc.talk(path, ("token", await house.token("grpc-job")))
-        talk.say(last=True)
-        assert (await talk.hear()).blob.startswith(b"SQLite")
+            await grpc.call(path, ("token", await auth_server.token("grpc-operator")))
+        stream = grpc.stream(path, ("token", await auth_server.token("grpc-job")))
+        stream.send(last=True)
+        assert (await stream.receive()).blob.startswith(b"SQLite")
 
 
 async def test_background_work_names_a_revoked_permission(
-    house: Guarded, caplog: pytest.LogCaptureFixture
+    auth_server: Guarded, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A registration that cannot report, and a session that cannot be renewed, say why."""
-    await house.add_user("web", action("session:open"), action("service:register"))
+    await auth_server.add_user("web", action("session:open"), action("service:register"))
     is_healthy = True
-    async with Client(url_of(house), auth=Password("web", PASSWORD)) as client:
+    async with Client(url_of(auth_server), auth=Password("web", PASSWORD)) as client:
         session = await client.sessions.open(ttl=1)
         await client.services.register(
             "web", address="127.0.0.1", check=lambda: is_healthy, every=0.1, failures=1
         )
-        await house.ask("DELETE", "/v1/users/web/roles/web")
+        await auth_server.request("DELETE", "/v1/users/web/roles/web")
         is_healthy = False
         await until(lambda: "cannot report its status" in caplog.text and not session.alive)
         assert "needs service:" in caplog.text
         assert "session:open" in session.reason
 
 
-async def test_a_channel_reports_a_missing_permission(house: Guarded) -> None:
+async def test_a_channel_reports_a_missing_permission(auth_server: Guarded) -> None:
     """A gRPC call whose service may not be looked up does not fail as unavailable."""
-    await house.add_user("caller")
-    async with Client(url_of(house), auth=Password("caller", PASSWORD)) as client:
+    await auth_server.add_user("caller")
+    async with Client(url_of(auth_server), auth=Password("caller", PASSWORD)) as client:
         async with client.services.channel("orders") as channel:
             get: Any = channel.unary_unary("/Orders/Get")
             with pytest.raises(AioRpcError, match="needs service:read") as error:
@@ -402,10 +412,10 @@ async def test_a_channel_reports_a_missing_permission(house: Guarded) -> None:
     assert error.value.code() == StatusCode.PERMISSION_DENIED
 
 
-async def test_a_stored_refusal_changes_only_with_format_6(house: Guarded) -> None:
+async def test_a_stored_refusal_changes_only_with_format_6(auth_server: Guarded) -> None:
     """Members of earlier releases store etcd's bare text for a retry, so all members must."""
-    await house.add_user("nobody")
-    machine = house.member.node.machine
+    await auth_server.add_user("nobody")
+    machine = auth_server.member.node.machine
     command = Envelope(6, 0, 0, 0, "nobody", "here", "", "", 0, Put(b"k"), machine.auth.revision)
     for format in (5, 6):
         state = copy(machine)

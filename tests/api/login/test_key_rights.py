@@ -10,7 +10,7 @@ _ADMIN = {"domain": {"action": "auth:admin"}}
 
 
 async def _key(made: Guarded, user: str, role: str = "") -> tuple[str, str]:
-    answer = await made.ask("POST", "/v1/api-keys", {"user": user, "role": role})
+    answer = await made.request("POST", "/v1/api-keys", {"user": user, "role": role})
     assert answer.status == 201, answer.body
     return answer.json["key"], answer.json["secret"]
 
@@ -36,5 +36,5 @@ async def test_permissions_for_revoking_an_api_key(tmp_path: Path) -> None:
             (full, await made.token("ana"), 200),
             (roots, made.root, 200),
         ):
-            answer = await made.ask("DELETE", f"/v1/api-keys/{key}", token=token)
+            answer = await made.request("DELETE", f"/v1/api-keys/{key}", token=token)
             assert answer.status == status, (key, status, answer.body)

@@ -393,8 +393,8 @@ async def _change_config(user: Client, root: Client) -> None:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def url(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[str]:
     """Run a member with authentication on."""
-    async with guarded(tmp_path_factory.mktemp("member"), domains=apis()) as house:
-        yield f"http://127.0.0.1:{house.member.port}"
+    async with guarded(tmp_path_factory.mktemp("member"), domains=apis()) as auth_server:
+        yield f"http://127.0.0.1:{auth_server.member.port}"
 
 
 async def run_with(url: str, run: Feature, actions: list[str]) -> None:

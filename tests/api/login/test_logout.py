@@ -38,7 +38,7 @@ def _other_text(token: str) -> str:
 async def _post(made: Guarded, target: str, cookie: str, *headers: tuple[str, str]) -> Answer:
     own = ("origin", f"http://127.0.0.1:{made.member.port}")
     host = ("host", f"127.0.0.1:{made.member.port}")
-    return await made.member.ask(
+    return await made.member.request(
         "POST", target, b"", [host, own, ("cookie", f"coordinator_session={cookie}"), *headers]
     )
 
@@ -54,22 +54,24 @@ async def test_logging_out_revokes_the_token(tmp_path: Path, setting: str) -> No
     async with guarded(tmp_path, auth_token=setting) as made:
         await made.add_user("ana", KEYS)
         one, other = await made.token("ana"), await made.token("ana")
-        key = (await made.ask("POST", "/v1/api-keys", {"user": "ana"}, token=other)).json["secret"]
-        assert (await made.ask("GET", "/v1/kv/app/a", token=one)).status == 404
-        assert (await made.ask("POST", "/v1/auth/logout", token=one)).status == 204
+        key = (await made.request("POST", "/v1/api-keys", {"user": "ana"}, token=other)).json[
+            "secret"
+        ]
+        assert (await made.request("GET", "/v1/kv/app/a", token=one)).status == 404
+        assert (await made.request("POST", "/v1/auth/logout", token=one)).status == 204
         texts = [one] if setting == "simple" else [one, _other_text(one)]
         for text in texts:
             for method, target in (("GET", "/v1/kv/app/a"), ("GET", "/v1/auth/whoami")):
-                assert (await made.ask(method, target, token=text)).status == 401
-        gateway = await made.member.ask(
+                assert (await made.request(method, target, token=text)).status == 401
+        gateway = await made.member.request(
             "POST", "/v3/kv/range", {"key": "YXBwL2E="}, [("authorization", one)]
         )
         assert gateway.status == 401
         for good in (other, key):
-            assert (await made.ask("GET", "/v1/kv/app/a", token=good)).status == 404
-        assert (await made.ask("POST", "/v1/auth/logout", token=key)).status == 204
-        assert (await made.ask("GET", "/v1/kv/app/a", token=key)).status == 404
-        assert (await made.ask("POST", "/v1/auth/logout", token="nonsense")).status == 204
+            assert (await made.request("GET", "/v1/kv/app/a", token=good)).status == 404
+        assert (await made.request("POST", "/v1/auth/logout", token=key)).status == 204
+        assert (await made.request("GET", "/v1/kv/app/a", token=key)).status == 404
+        assert (await made.request("POST", "/v1/auth/logout", token="nonsense")).status == 204
 
 
 async def test_logging_out_ends_streams(tmp_path: Path) -> None:
@@ -81,7 +83,7 @@ async def test_logging_out_ends_streams(tmp_path: Path) -> None:
             await socket.call(Reauthenticate(token))
             await socket.greet()
             assert not isinstance(await socket.call(Watch(b"app/a")), Failure)
-            assert (await made.ask("POST", "/v1/auth/logout", token=token)).status == 204
+            assert (await made.request("POST", "/v1/auth/logout", token=token)).status == 204
             ended = await socket.item()
             assert isinstance(ended, Failure)
             assert ended.code == "permission_denied"
@@ -94,7 +96,7 @@ async def test_a_cross_origin_page_cannot_log_a_user_out(tmp_path: Path) -> None
         cookie = await _cookie(made, "ana")
         assert (await _post(made, "/v1/auth/logout", cookie)).status == 403
         assert (await _post(made, "/v1/auth/logout", cookie, _PAGE)).status == 204
-        assert (await made.ask("GET", "/v1/kv/app/a", token=cookie)).status == 401
+        assert (await made.request("GET", "/v1/kv/app/a", token=cookie)).status == 401
 
 
 async def test_a_session_cookie_is_renewed_up_to_a_limit(
@@ -111,15 +113,15 @@ async def test_a_session_cookie_is_renewed_up_to_a_limit(
         assert "HttpOnly; SameSite=Strict" in renewed.headers["set-cookie"]
         following = renewed.headers["set-cookie"].partition("=")[2].partition(";")[0]
         assert following != cookie
-        assert (await made.ask("GET", "/v1/kv/app/a", token=following)).status == 404
-        assert (await made.ask("POST", "/v1/auth/renew")).status == 403
+        assert (await made.request("GET", "/v1/kv/app/a", token=following)).status == 404
+        assert (await made.request("POST", "/v1/auth/renew")).status == 403
         assert (await _post(made, "/v1/auth/renew", "", _PAGE)).status == 401
         assert (await _post(made, "/v1/auth/renew", "nonsense", _PAGE)).status == 401
         with monkeypatch.context() as patch:
             patch.setattr(authentication, "LOGIN_MS_MAX", 0)
             assert (await _post(made, "/v1/auth/renew", following, _PAGE)).status == 401
         body = {"password": "another one"}
-        assert (await made.ask("PUT", "/v1/users/ana/password", body)).status == 200
+        assert (await made.request("PUT", "/v1/users/ana/password", body)).status == 200
         assert (await _post(made, "/v1/auth/renew", following, _PAGE)).status == 401
 
 
@@ -147,7 +149,7 @@ async def test_renewal_ends_twelve_hours_after_the_login(
         cookie = renewed.headers["set-cookie"].partition("=")[2].partition(";")[0]
         ahead_ms = 12 * 3_600_000
         assert (await _post(made, "/v1/auth/renew", cookie, _PAGE)).status == 401
-        assert (await made.ask("GET", "/v1/kv/a", token=cookie)).status == 404
+        assert (await made.request("GET", "/v1/kv/a", token=cookie)).status == 404
 
 
 @pytest.mark.parametrize("setting", ["jwt", "simple"])
@@ -162,9 +164,9 @@ async def test_only_the_token_of_a_login_is_renewed(tmp_path: Path, setting: str
         now = int(time.time())
         claims = {"iss": "https://id", "aud": "us", "sub": "ana", "iat": now, "exp": now + 60}
         outside = keys.token({"alg": "RS256", "kid": public["kid"]}, claims, keys.rsa_key())
-        key = (await made.ask("POST", "/v1/api-keys", {"user": "ana"})).json["secret"]
+        key = (await made.request("POST", "/v1/api-keys", {"user": "ana"})).json["secret"]
         for credential in (outside, key):
-            assert (await made.ask("GET", "/v1/kv/app/a", token=credential)).status == 404
+            assert (await made.request("GET", "/v1/kv/app/a", token=credential)).status == 404
             assert (await _post(made, "/v1/auth/renew", credential, _PAGE)).status == 401
 
 
@@ -183,7 +185,7 @@ async def test_whoami_reports_insecure_open(tmp_path: Path) -> None:
     """`whoami` reports whether the member runs with --insecure-open."""
     for is_open in (False, True):
         async with guarded(tmp_path / str(is_open), insecure_open=is_open) as made:
-            assert (await made.ask("GET", "/v1/auth/whoami")).json["insecure_open"] is is_open
+            assert (await made.request("GET", "/v1/auth/whoami")).json["insecure_open"] is is_open
             async with made.socket() as socket:
                 answer = await socket.call(WhoAmI(), Identity)
                 assert answer.insecure_open is is_open

@@ -78,7 +78,9 @@ async def issuer() -> AsyncIterator[Issuer]:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def house(tmp_path_factory: pytest.TempPathFactory, issuer: Issuer) -> AsyncIterator[Guarded]:
+async def auth_server(
+    tmp_path_factory: pytest.TempPathFactory, issuer: Issuer
+) -> AsyncIterator[Guarded]:
     """A member that believes it."""
     issuer.publish("first")
     url = f"http://127.0.0.1:{issuer.server.server_port}/keys"
@@ -88,77 +90,79 @@ async def house(tmp_path_factory: pytest.TempPathFactory, issuer: Issuer) -> Asy
         yield made
 
 
-async def test_a_token_with_many_groups_is_accepted(house: Guarded, issuer: Issuer) -> None:
+async def test_a_token_with_many_groups_is_accepted(auth_server: Guarded, issuer: Issuer) -> None:
     """A token with 200 groups is accepted over every protocol."""
     kid = issuer.published[0]["kid"]
     text = issuer.token("first", {"kid": kid}, groups=GROUPS)
     assert 10_000 < len(text) < TOKEN_BYTES_MAX
-    assert (await house.ask("PUT", "/v1/kv/app/a", b"1", token=text)).status == 200
+    assert (await auth_server.request("PUT", "/v1/kv/app/a", b"1", token=text)).status == 200
     bearer = {"Authorization": f"Bearer {text}"}
-    async with house.member.web_socket(additional_headers=bearer) as socket:
+    async with auth_server.member.web_socket(additional_headers=bearer) as socket:
         assert (await socket.call(auth.WhoAmI(), auth.Identity)).user == "ana"
-    async with house.member.web_socket(greet=False) as socket:
+    async with auth_server.member.web_socket(greet=False) as socket:
         assert (await socket.call(Reauthenticate(text), auth.Identity)).user == "ana"
-    async with connected(house.member.port) as grpc:
+    async with connected(auth_server.member.port) as grpc:
         for name in ("token", "authorization"):
             assert (await grpc.call("/etcdserverpb.KV/Range", (name, text), key=b"app/a")).kvs
 
 
-async def test_the_error_for_an_overlong_token_names_the_limit(house: Guarded) -> None:
+async def test_the_error_for_an_overlong_token_names_the_limit(auth_server: Guarded) -> None:
     """The error for a token beyond the size limit states the limit."""
-    answer = await house.ask("GET", "/v1/kv/app/a", token="x" * (TOKEN_BYTES_MAX + 1))
+    answer = await auth_server.request("GET", "/v1/kv/app/a", token="x" * (TOKEN_BYTES_MAX + 1))
     assert answer.status == 401
     assert answer.error["details"]["reason"] == f"longer than {TOKEN_BYTES_MAX} bytes"
 
 
 async def test_a_new_signing_key_is_accepted_at_once(
-    house: Guarded, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
+    auth_server: Guarded, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first token signed with a new key is accepted; made-up key ids trigger only an occasional
     request to the issuer."""
     monkeypatch.setattr(reloader, "RETRY_MS", 3_600_000)  # A while.
-    keys = house.member.serving.authenticator.credentials.keys
+    keys = auth_server.member.serving.authenticator.credentials.keys
     keys.external.by_name["default"].reloader._retry_ms = 0
     text = issuer.token("second", {"kid": issuer.publish("second")})
     before = len(issuer.asked)
-    assert (await house.ask("PUT", "/v1/kv/app/b", b"1", token=text)).status == 200
+    assert (await auth_server.request("PUT", "/v1/kv/app/b", b"1", token=text)).status == 200
     for number in range(20):
         made_up = issuer.token("first", {"kid": f"made-up-{number}"})
-        assert (await house.ask("GET", "/v1/kv/app/b", token=made_up)).status == 401
+        assert (await auth_server.request("GET", "/v1/kv/app/b", token=made_up)).status == 401
     assert len(issuer.asked) <= before + 2
 
 
 @pytest.mark.parametrize("face", ["WebSocket", "gRPC", "gRPC stream"])
 async def test_every_protocol_waits_for_a_new_signing_key(
-    house: Guarded, issuer: Issuer, face: str
+    auth_server: Guarded, issuer: Issuer, face: str
 ) -> None:
     """The first call with a new key succeeds over any protocol."""
-    keys = house.member.serving.authenticator.credentials.keys
+    keys = auth_server.member.serving.authenticator.credentials.keys
     keys.external.by_name["default"].reloader._retry_ms = 0
     text = issuer.token(face, {"kid": issuer.publish(face)})
     if face == "WebSocket":
         bearer = {"Authorization": f"Bearer {text}"}
-        async with house.member.web_socket(additional_headers=bearer) as socket:
+        async with auth_server.member.web_socket(additional_headers=bearer) as socket:
             assert (await socket.call(auth.WhoAmI(), auth.Identity)).user == "ana"
         return
-    async with connected(house.member.port) as grpc:
+    async with connected(auth_server.member.port) as grpc:
         if face == "gRPC":
             await grpc.call("/etcdserverpb.KV/Range", ("token", text), key=b"app/a")
             return
-        talk = grpc.talk("/etcdserverpb.Watch/Watch", ("token", text))
-        talk.say(create_request={"key": b"app/a"})
-        answer = await talk.hear()
+        stream = grpc.stream("/etcdserverpb.Watch/Watch", ("token", text))
+        stream.send(create_request={"key": b"app/a"})
+        answer = await stream.receive()
         assert (answer.created, answer.canceled) == (True, False)
 
 
-async def test_requests_to_the_issuer_identify_the_member(house: Guarded, issuer: Issuer) -> None:
+async def test_requests_to_the_issuer_identify_the_member(
+    auth_server: Guarded, issuer: Issuer
+) -> None:
     """The member identifies itself to the issuer and states what it accepts."""
     for asked in issuer.asked:
         assert asked["user-agent"].startswith("coordinator/")
         assert "application/json" in asked["accept"]
 
 
-async def test_every_401_has_a_challenge(house: Guarded) -> None:
+async def test_every_401_has_a_challenge(auth_server: Guarded) -> None:
     """A 401 response has a challenge on every HTTP-based interface."""
     upgrade = [("connection", "Upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13")]
     upgrade.append(("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="))
@@ -171,6 +175,6 @@ async def test_every_401_has_a_challenge(house: Guarded) -> None:
         ("POST", "/v3/kv/range", {"key": "YQ=="}, [wrong]),
         ("GET", "/v1/ws", b"", [*upgrade, wrong]),
     ):
-        answer = await house.member.ask(method, target, body, headers)
+        answer = await auth_server.member.request(method, target, body, headers)
         assert answer.status == 401, target
         assert answer.headers["www-authenticate"].startswith("Bearer "), target

@@ -113,7 +113,7 @@ async def test_anonymous_http_requests_get_401(member: Running) -> None:
         ("GET", "/v1/users"),
         ("POST", "/v1/auth/disable"),
     ):
-        answer = await member.ask(method, target)
+        answer = await member.request(method, target)
         assert (answer.status, answer.error["code"]) == (401, "unauthenticated"), target
 
 

@@ -72,8 +72,8 @@ async def test_a_pod_logs_in_over_every_protocol(site: Site) -> None:
     """It has its role on every member, owns its session, and no user is made for it."""
     text, user = site.issuer.token(), f"kubernetes:{ORDERS}"
     for member in site.members:
-        assert (await member.ask("PUT", "/v1/kv/shop/a", b"1", token=text)).status == 200
-        assert (await member.ask("PUT", "/v1/kv/bank/a", b"1", token=text)).status == 403
+        assert (await member.request("PUT", "/v1/kv/shop/a", b"1", token=text)).status == 200
+        assert (await member.request("PUT", "/v1/kv/bank/a", b"1", token=text)).status == 403
     async with connected(site.members[1].member.port) as grpc:
         assert (await grpc.call("/etcdserverpb.KV/Range", ("token", text), key=b"shop/a")).kvs
     async with Client(site.urls[2], auth=Token(text)) as pod, pod.locks.lock("a"):
@@ -83,7 +83,7 @@ async def test_a_pod_logs_in_over_every_protocol(site: Site) -> None:
         assert [session.actor for session in await pod.sessions.list()] == [user]
     assert await site.root.auth.users() == ["root"]
     stranger = site.issuer.token("system:serviceaccount:bank:a")
-    assert (await site.members[0].ask("GET", "/v1/kv/shop/a", token=stranger)).status == 403
+    assert (await site.members[0].request("GET", "/v1/kv/shop/a", token=stranger)).status == 403
 
 
 async def test_the_pods_of_an_account_share_its_limits(site: Site) -> None:
@@ -103,18 +103,18 @@ async def test_the_pods_of_an_account_share_its_limits(site: Site) -> None:
 async def test_deleting_a_rule_ends_streams_and_is_audited(site: Site) -> None:
     """Rules are managed over HTTP; the pod's watch on another member ends with its rule."""
     admin, rule = site.members[0], {"role": "shop", "issuer": "kubernetes", "pattern": "guest"}
-    assert (await admin.ask("POST", "/v1/role-rules", rule)).status == 200
-    assert rule in (await admin.ask("GET", "/v1/role-rules")).json["rules"]
+    assert (await admin.request("POST", "/v1/role-rules", rule)).status == 200
+    assert rule in (await admin.request("GET", "/v1/role-rules")).json["rules"]
     async with (
         Client(site.urls[1], auth=Token(site.issuer.token("guest"))) as pod,
         pod.kv.watch("shop/never") as watch,
     ):
         target = "/v1/role-rules?role=shop&issuer=kubernetes&pattern=guest"
-        assert (await admin.ask("DELETE", target)).status == 200
+        assert (await admin.request("DELETE", target)).status == 200
         with pytest.raises(PermissionDenied):
             await anext(aiter(watch))
     assert await site.root.auth.role_rules() == [RoleRule("shop", "kubernetes", SHOP)]
-    lines = (await admin.ask("GET", "/v1/cluster/blame?domain=auth&name=guest")).json["lines"]
+    lines = (await admin.request("GET", "/v1/cluster/blame?domain=auth&name=guest")).json["lines"]
     assert [(line["operation"], line["actor"], line["what"]) for line in lines] == [
         (f"role_rules.{verb}", "root", "role shop, issuer kubernetes, pattern guest")
         for verb in ("delete", "add")
@@ -128,17 +128,17 @@ async def test_deleting_a_rule_ends_streams_and_is_audited(site: Site) -> None:
 async def test_a_malformed_rule_is_rejected(site: Site, field: str, value: str) -> None:
     """The error names the field."""
     rule = {"role": "shop", "issuer": "kubernetes", "pattern": "a", field: value}
-    answer = await site.members[0].ask("POST", "/v1/role-rules", rule)
+    answer = await site.members[0].request("POST", "/v1/role-rules", rule)
     assert (answer.status, answer.error["details"]["field"]) == (400, field)
 
 
 async def test_a_logout_counts_on_every_member(site: Site) -> None:
     """It revokes that token, although its user has no record, and not those of other pods."""
     text, other = site.issuer.token(), site.issuer.token()
-    assert (await site.members[0].ask("POST", "/v1/auth/logout", token=text)).status == 204
+    assert (await site.members[0].request("POST", "/v1/auth/logout", token=text)).status == 204
     for member in site.members:
-        assert (await member.ask("PUT", "/v1/kv/shop/a", b"1", token=text)).status == 401
-        assert (await member.ask("PUT", "/v1/kv/shop/a", b"1", token=other)).status == 200
+        assert (await member.request("PUT", "/v1/kv/shop/a", b"1", token=text)).status == 401
+        assert (await member.request("PUT", "/v1/kv/shop/a", b"1", token=other)).status == 200
 
 
 async def test_further_issuers_wait_for_format_6(
@@ -155,7 +155,7 @@ async def test_further_issuers_wait_for_format_6(
 
 async def test_missing_keys_are_an_outage_and_not_a_wrong_token(site: Site) -> None:
     """Clients retry such an error, on another member too, instead of giving up."""
-    answer = await site.members[0].ask("GET", "/v1/auth/whoami", token=site.broken.token())
+    answer = await site.members[0].request("GET", "/v1/auth/whoami", token=site.broken.token())
     assert answer.status == 503
     assert "keys of the token's issuer" in answer.error["message"]
     bearer = {"Authorization": f"Bearer {site.broken.token()}"}
@@ -193,7 +193,7 @@ async def outlive_first_token(site: Site, file: Path, life: float) -> None:
     project(file, site.issuer.token())
 
     async def is_refused() -> bool:
-        return (await site.members[0].ask("GET", "/v1/auth/whoami", token=first)).status == 401
+        return (await site.members[0].request("GET", "/v1/auth/whoami", token=first)).status == 401
 
     await poll(is_refused)
 

@@ -35,20 +35,20 @@ async def test_a_restore_invalidates_tokens(tmp_path: Path, signed_by: str) -> N
     async with guarded(tmp_path / "old", **settings) as old:
         await old.add_user("ana", KEYS)
         tokens = {user: await old.token(user) for user in ("root", "ana")}
-        api_key = await old.ask("POST", "/v1/api-keys", {"user": "ana"})
+        api_key = await old.request("POST", "/v1/api-keys", {"user": "ana"})
         key = api_key.json["secret"]
-        assert (await old.ask("PUT", "/v1/kv/app/a", b"1", token=key)).status == 200
+        assert (await old.request("PUT", "/v1/kv/app/a", b"1", token=key)).status == 200
         await old.member.node.save_backup(tmp_path / "backup.db")
     target = str(tmp_path / "new")
     await restore_directory(str(tmp_path / "backup.db"), target, DOMAINS, Origin(1001, 2002))
     async with running(tmp_path / "new", **settings) as member:
         new = Guarded(member, "")
         for token in tokens.values():
-            assert (await new.ask("GET", "/v1/kv/app/a", token=token)).status == 401
+            assert (await new.request("GET", "/v1/kv/app/a", token=token)).status == 401
         for user in tokens:
             again = await new.token(user, PASSWORD)
-            assert (await new.ask("GET", "/v1/kv/app/a", token=again)).status == 200
-        assert (await new.ask("GET", "/v1/kv/app/a", token=key)).status == 200
+            assert (await new.request("GET", "/v1/kv/app/a", token=again)).status == 200
+        assert (await new.request("GET", "/v1/kv/app/a", token=key)).status == 200
 
 
 async def test_a_token_is_valid_in_only_one_cluster_life(tmp_path: Path) -> None:
@@ -70,7 +70,9 @@ async def test_a_token_is_valid_in_only_one_cluster_life(tmp_path: Path) -> None
             lives.append(Guarded(member, ""))
         for one in lives:
             token = await one.token("root", PASSWORD)
-            answer = [(await life.ask("GET", "/v1/kv/app/a", token=token)).status for life in lives]
+            answer = [
+                (await life.request("GET", "/v1/kv/app/a", token=token)).status for life in lives
+            ]
             assert [status != 401 for status in answer] == [life is one for life in lives]
 
 

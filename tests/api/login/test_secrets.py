@@ -25,7 +25,7 @@ PLANTED = "planted-Pa55word-7f3e9c"
 WRONG = "planted-wr0ng-9c7f3e"
 
 
-async def everything(house: Guarded, folder: Path) -> tuple[dict[str, str], list[bytes]]:
+async def everything(auth_server: Guarded, folder: Path) -> tuple[dict[str, str], list[bytes]]:
     """Use every kind of secret, well and badly.
 
     Returns:
@@ -34,16 +34,16 @@ async def everything(house: Guarded, folder: Path) -> tuple[dict[str, str], list
     answers: list[bytes] = []
 
     async def ask(method: str, target: str, body: Any = b"", **options: Any) -> Any:
-        answer = await house.ask(method, target, body, **options)
+        answer = await auth_server.request(method, target, body, **options)
         answers.append(answer.body)
         return answer
 
-    await house.add_user("ana", KEYS, password=PLANTED)
-    token = await house.token("ana", PLANTED)
-    api_key = await house.ask("POST", "/v1/api-keys", {"user": "ana"})
+    await auth_server.add_user("ana", KEYS, password=PLANTED)
+    token = await auth_server.token("ana", PLANTED)
+    api_key = await auth_server.request("POST", "/v1/api-keys", {"user": "ana"})
     key = api_key.json["secret"]
-    await house.login("ana", WRONG)
-    await house.login(WRONG, WRONG)
+    await auth_server.login("ana", WRONG)
+    await auth_server.login(WRONG, WRONG)
     for shown_text in (token, key, token + "x", key + "x", PLANTED):
         for target in ("/v1/kv/app/a", "/v1/users", "/v1/auth/whoami", "/v1/cluster/status"):
             await ask("GET", target, token=shown_text)
@@ -57,12 +57,12 @@ async def everything(house: Guarded, folder: Path) -> tuple[dict[str, str], list
         await ask("GET", target)
     await ask("GET", "/v1/cluster/blame?domain=auth")
     await ask("GET", f"/v1/kv/app/a?token={PLANTED}")
-    async with house.member.web_socket(greet=False) as socket:
+    async with auth_server.member.web_socket(greet=False) as socket:
         for body in (Login("ana", WRONG), Reauthenticate(token + "x"), Login("ana", PLANTED)):
             await socket.call(body)
         await socket.greet()
         await socket.call(auth.UserAdd("ana", PLANTED))
-    (shared,) = house.member.node.machine.auth.token_keys.values() or (b"",)
+    (shared,) = auth_server.member.node.machine.auth.token_keys.values() or (b"",)
     secrets = {
         "password": PLANTED,
         "wrong password": WRONG,
@@ -105,9 +105,11 @@ async def test_planted_secrets_do_not_leak(
     """
     caplog.set_level(logging.DEBUG)
     folder = tmp_path / "data"
-    async with guarded(folder) as house:
-        secrets, answers = await everything(house, folder)
-        described = repr(house.member.node.machine.auth.__class__) + repr(house.member.node.config)
+    async with guarded(folder) as auth_server:
+        secrets, answers = await everything(auth_server, folder)
+        described = repr(auth_server.member.node.machine.auth.__class__) + repr(
+            auth_server.member.node.config
+        )
         command_line = await asyncio.to_thread(process_list)
     out, err = capfd.readouterr()
     written_down = caplog.text + out + err + described + command_line
@@ -132,10 +134,10 @@ async def test_the_signing_key_does_not_leak(
     pem = private_pem(rsa_key())
     file = written(tmp_path, "key.pem", pem)
     folder = tmp_path / "data"
-    async with guarded(folder, auth_token=f"jwt,priv-key={file},sign-method=RS256") as house:
-        published = await house.member.ask("GET", "/v1/auth/jwks")
+    async with guarded(folder, auth_token=f"jwt,priv-key={file},sign-method=RS256") as auth_server:
+        published = await auth_server.member.request("GET", "/v1/auth/jwks")
         assert set(published.json["keys"][0]) == {"alg", "e", "kid", "kty", "n", "use"}
-        await house.ask("GET", "/v1/users", token=house.root + "x")
+        await auth_server.request("GET", "/v1/users", token=auth_server.root + "x")
     out, err = capfd.readouterr()
     files = b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
     private = rsa_key().private_numbers()
@@ -148,9 +150,9 @@ async def test_the_signing_key_does_not_leak(
 async def test_data_files_are_private(tmp_path: Path) -> None:
     """Only the owner can access the data directory: files are 0600, folders 0700."""
     folder = tmp_path / "data"
-    async with guarded(folder) as house:
-        await house.add_user("ana", KEYS)
-        snapshot = await house.ask("GET", "/v1/maintenance/snapshot")
+    async with guarded(folder) as auth_server:
+        await auth_server.add_user("ana", KEYS)
+        snapshot = await auth_server.request("GET", "/v1/maintenance/snapshot")
         assert snapshot.status == 200
         for path in (folder, *folder.rglob("*")):
             mode = stat.S_IMODE(path.stat().st_mode)
@@ -193,9 +195,9 @@ def test_secret_settings_are_redacted() -> None:
 async def test_no_password_stays_in_memory(tmp_path: Path) -> None:
     """After a user is created and has logged in, no string in this process is its password."""
     password = "".join(("planted-", "in-memory-", "4d2a"))
-    async with guarded(tmp_path / "data") as house:
-        await house.add_user("ana", KEYS, password=password)
-        await house.token("ana", password)
+    async with guarded(tmp_path / "data") as auth_server:
+        await auth_server.add_user("ana", KEYS, password=password)
+        await auth_server.token("ana", password)
         gc.collect()
         mine = {id(password)}
         held = [

@@ -25,7 +25,7 @@ async def get_health(port: int, context: ssl.SSLContext) -> int:
     """Ask for the health over TLS; give the status."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
     try:
-        return (await Raw(reader, writer).ask("GET", "/health")).status
+        return (await Raw(reader, writer).request("GET", "/health")).status
     finally:
         writer.close()
 
@@ -41,7 +41,7 @@ async def test_https_beside_http(tmp_path: Path) -> None:
         key_file=key,
     ) as member:
         context = ssl.create_default_context(cafile=authority.file)
-        assert (await member.ask("GET", "/health")).status == 200
+        assert (await member.request("GET", "/health")).status == 200
         assert await get_health(member.ports[1], context) == 200
         url = f"wss://127.0.0.1:{member.ports[1]}/v1/ws"
         async with connect(
@@ -97,7 +97,7 @@ async def test_the_wrong_scheme_gets_an_explanation(tmp_path: Path) -> None:
         cert_file=certificate,
         key_file=key,
     ) as member:
-        answer = await member.ask("GET", "/health")
+        answer = await member.request("GET", "/health")
         assert answer.status == 400
         assert answer.error["message"] == "this address speaks TLS: use https"
         reader, writer = await asyncio.open_connection("127.0.0.1", member.ports[1])
@@ -108,7 +108,7 @@ async def test_the_wrong_scheme_gets_an_explanation(tmp_path: Path) -> None:
         writer.close()
         context = ssl.create_default_context(cafile=authority.file)
         reader, writer = await asyncio.open_connection("127.0.0.1", member.ports[0], ssl=context)
-        text = (await Raw(reader, writer).ask("GET", "/metrics")).body.decode()
+        text = (await Raw(reader, writer).request("GET", "/metrics")).body.decode()
         assert 'coordinator_tls_expiry_timestamp_seconds{port="client",file="certificate"}' in text
         writer.close()
 
@@ -131,7 +131,7 @@ async def test_an_origin_with_another_scheme_is_foreign(tmp_path: Path) -> None:
             for scheme, status in ((own, 200), (other, 403)):
                 reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
                 result = [("host", f"127.0.0.1:{port}"), ("origin", f"{scheme}://127.0.0.1:{port}")]
-                answer = await Raw(reader, writer).ask("PUT", "/v1/kv/page", b"1", result)
+                answer = await Raw(reader, writer).request("PUT", "/v1/kv/page", b"1", result)
                 assert answer.status == status, (own, scheme)
                 writer.close()
             url = f"ws{own[4:]}://127.0.0.1:{port}/v1/ws"

@@ -29,13 +29,13 @@ HOUR_MS = 3_602_000
 @contextlib.asynccontextmanager
 async def watching(folder: Path) -> AsyncIterator[tuple[Guarded, Socket, Connection, int]]:
     """Have a user watch keys; gives her connection, at both ends, and the id of the watch."""
-    async with guarded(folder) as house:
-        await house.add_user("ana", KEYS)
-        async with house.socket("ana") as socket:
+    async with guarded(folder) as auth_server:
+        await auth_server.add_user("ana", KEYS)
+        async with auth_server.socket("ana") as socket:
             (watch,) = await socket.send(Watch(b"app/"))
             await socket.answers([watch])
-            (connection,) = house.member.serving.websockets
-            yield house, socket, connection, watch
+            (connection,) = auth_server.member.serving.websockets
+            yield auth_server, socket, connection, watch
 
 
 async def test_token_expiry_denies_requests_and_ends_streams(
@@ -43,11 +43,16 @@ async def test_token_expiry_denies_requests_and_ends_streams(
 ) -> None:
     """A client that does not reauthenticate in time is denied, and its streams end soon after."""
     monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 0.0)
-    async with watching(tmp_path_factory.mktemp("time")) as (house, socket, connection, watch):
+    async with watching(tmp_path_factory.mktemp("time")) as (
+        auth_server,
+        socket,
+        connection,
+        watch,
+    ):
         assert connection._expiry is not None
         left_s = connection._expiry.when() - time.monotonic()
         assert 3000 < left_s <= 3602
-        later(house.member, HOUR_MS)
+        later(auth_server.member, HOUR_MS)
         connection.expire_token()
         assert connection.caller.actor == ""
         ended = await socket.item()
@@ -68,13 +73,18 @@ async def test_reauthenticating_in_time_keeps_all_streams(
     monkeypatch.setattr(
         connection_module, "EXPIRY_GRACE_SECONDS", 60.0
     )  # A login may take long here.
-    async with watching(tmp_path_factory.mktemp("grace")) as (house, socket, connection, watch):
-        later(house.member, HOUR_MS)
+    async with watching(tmp_path_factory.mktemp("grace")) as (
+        auth_server,
+        socket,
+        connection,
+        watch,
+    ):
+        later(auth_server.member, HOUR_MS)
         connection.expire_token()
         assert connection.caller.actor == ""
         list(connection.reauthorize())  # As when users change in that moment.
         assert watch in connection.streams
-        token = await house.token("ana")
+        token = await auth_server.token("ana")
         assert (await socket.call(Reauthenticate(token), auth.Identity)).user == "ana"
         await socket.send(Put(b"app/", b"1"))
         while not isinstance(await socket.item(), Stream):
@@ -86,10 +96,10 @@ async def test_expired_streams_end_though_auth_was_briefly_off(
 ) -> None:
     """Streams of an expired token end even if authentication was off while they waited."""
     monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 60.0)
-    async with watching(tmp_path_factory.mktemp("off")) as (house, _, connection, watch):
-        later(house.member, HOUR_MS)
+    async with watching(tmp_path_factory.mktemp("off")) as (auth_server, _, connection, watch):
+        later(auth_server.member, HOUR_MS)
         connection.expire_token()
-        users = house.member.node.machine.auth
+        users = auth_server.member.node.machine.auth
         users.enabled = False
         list(connection.reauthorize())
         assert watch in connection.streams
@@ -104,12 +114,12 @@ async def test_require_auth_ends_expired_streams_when_auth_is_off(
     """With --require-auth, disabling authentication also ends the streams of a connection that
     awaits a new token."""
     monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 60.0)
-    async with watching(tmp_path_factory.mktemp("required")) as (house, _, connection, _):
-        later(house.member, HOUR_MS)
+    async with watching(tmp_path_factory.mktemp("required")) as (auth_server, _, connection, _):
+        later(auth_server.member, HOUR_MS)
         connection.expire_token()
-        house.member.serving.authenticator._is_required = True
+        auth_server.member.serving.authenticator._is_required = True
         monkeypatch.setattr(authentication, "is_this_machine", lambda address: False)
-        house.member.node.machine.auth.enabled = False
+        auth_server.member.node.machine.auth.enabled = False
         list(connection.reauthorize())
         assert not connection.streams
 
@@ -119,17 +129,17 @@ async def test_an_http_stream_ends_when_its_token_expires(
 ) -> None:
     """An HTTP stream ends with its token, because it has no way to present another one."""
     monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 0.0)
-    async with guarded(tmp_path_factory.mktemp("stream")) as house:
-        async with house.member.raw() as raw:
+    async with guarded(tmp_path_factory.mktemp("stream")) as auth_server:
+        async with auth_server.member.raw() as raw:
             raw.send(
                 b"GET /v1/watch?key=k HTTP/1.1\r\nhost: localhost\r\n"
                 b"accept: application/x-ndjson\r\nauthorization: "
-                + house.root.encode()
+                + auth_server.root.encode()
                 + b"\r\n\r\n"
             )
             await raw.answer("HEAD")
-            (stream,) = house.member.serving.connections()
-            later(house.member, HOUR_MS)
+            (stream,) = auth_server.member.serving.connections()
+            later(auth_server.member, HOUR_MS)
             stream.expire_token()
             text = b""
             while not text.startswith(b"{"):  # Signs of life may come before.
@@ -143,8 +153,8 @@ async def test_streams_end_within_five_seconds_of_expiry(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     """In real time, the streams of a short-lived token end within five seconds of its expiry."""
-    async with guarded(tmp_path_factory.mktemp("five"), auth_token="jwt,ttl=5s") as house:
-        async with house.member.web_socket(greet=False) as socket:
+    async with guarded(tmp_path_factory.mktemp("five"), auth_token="jwt,ttl=5s") as auth_server:
+        async with auth_server.member.web_socket(greet=False) as socket:
             login = await socket.call(Login("root", PASSWORD), LoginResult)
             await socket.greet()
             (watch,) = await socket.send(Watch(b"k"))
@@ -157,22 +167,22 @@ async def test_streams_end_within_five_seconds_of_expiry(
 
 async def test_revocation_ends_streams(tmp_path_factory: pytest.TempPathFactory) -> None:
     """A revoked API key, a deleted user and a changed password end the streams at once."""
-    async with guarded(tmp_path_factory.mktemp("revoked")) as house:
-        await house.add_user("robot", KEYS)
-        api_key = (await house.ask("POST", "/v1/api-keys", {"user": "robot"})).json
-        other = (await house.ask("POST", "/v1/api-keys", {"user": "robot"})).json
+    async with guarded(tmp_path_factory.mktemp("revoked")) as auth_server:
+        await auth_server.add_user("robot", KEYS)
+        api_key = (await auth_server.request("POST", "/v1/api-keys", {"user": "robot"})).json
+        other = (await auth_server.request("POST", "/v1/api-keys", {"user": "robot"})).json
         for credential, method, target, body in (
             (api_key["secret"], "DELETE", f"/v1/api-keys/{api_key['key']}", b""),
             ("", "PUT", "/v1/users/robot/password", {"password": PASSWORD + "!"}),
             (other["secret"], "DELETE", "/v1/users/robot", b""),
         ):
-            shown = credential or await house.token("robot")
-            async with house.member.web_socket(greet=False) as socket:
+            shown = credential or await auth_server.token("robot")
+            async with auth_server.member.web_socket(greet=False) as socket:
                 assert (await socket.call(Reauthenticate(shown), auth.Identity)).user == "robot"
                 await socket.greet()
                 (watch,) = await socket.send(Watch(b"app/"))
                 await socket.answers([watch])
-                assert (await house.ask(method, target, body)).status == 200
+                assert (await auth_server.request(method, target, body)).status == 200
                 ended = await socket.item()
                 assert isinstance(ended, Failure)
                 assert ended.id == watch
@@ -185,20 +195,20 @@ async def test_every_member_accepts_credentials_of_the_others(
     async with together(tmp_path_factory.mktemp("three")) as cluster:
         members = list(cluster.members.values())
         first = cluster.members[cluster.follower()]
-        initialized = await first.ask("POST", "/v1/auth/init", {"password": PASSWORD})
+        initialized = await first.request("POST", "/v1/auth/init", {"password": PASSWORD})
         assert initialized.status == 200, initialized.body
         for issuer in members:
             body = {"user": "root", "password": PASSWORD}
-            answer = await issuer.ask("POST", "/v1/auth/login", body)
+            answer = await issuer.request("POST", "/v1/auth/login", body)
             assert answer.status == 200, answer.body
             bearer = [("authorization", f"Bearer {answer.json['token']}")]
-            key = await issuer.ask("POST", "/v1/api-keys", {"user": "root"}, bearer)
+            key = await issuer.request("POST", "/v1/api-keys", {"user": "root"}, bearer)
             robot = [("authorization", f"Bearer {key.json['secret']}")]
             for member in members:
                 for shown in (bearer, robot):
-                    who = await member.ask("GET", "/v1/auth/whoami", b"", shown)
+                    who = await member.request("GET", "/v1/auth/whoami", b"", shown)
                     assert (who.status, who.json.get("user")) == (200, "root")
-                    assert (await member.ask("GET", "/v1/users", b"", shown)).status == 200
+                    assert (await member.request("GET", "/v1/users", b"", shown)).status == 200
 
 
 async def test_require_auth_rejects_remote_clients_until_enabled(
@@ -219,15 +229,15 @@ async def test_require_auth_rejects_remote_clients_until_enabled(
                 ("GET", "/v1/watch?key=a"),
             ):
                 body = {"password": PASSWORD} if method == "POST" else b""
-                refused = await member.ask(method, target, body)
+                refused = await member.request(method, target, body)
                 assert refused.status == 401, target
                 assert "coordctl auth init" in refused.error["message"]
-            assert (await member.ask("GET", "/health")).status == 200
+            assert (await member.request("GET", "/health")).status == 200
             with pytest.raises(Exception, match="401"):
                 async with member.web_socket():
                     pass
         async with member.web_socket() as early:
-            initialized = await member.ask("POST", "/v1/auth/init", {"password": PASSWORD})
+            initialized = await member.request("POST", "/v1/auth/init", {"password": PASSWORD})
             assert initialized.status == 200
             await early.call(Login("root", PASSWORD))
             assert await early.call(auth.AuthDisable()) is None

@@ -44,7 +44,7 @@ NAMED = re.compile(f"{PERMISSION_DENIED}: needs .")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def house(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
+async def auth_server(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
     """A member with every domain, whose tokens are signed with a known key."""
     folder = tmp_path_factory.mktemp("walk")
     file = written(Path(tmp_path_factory.mktemp("keys")), "key.pem", private_pem(rsa_key()))
@@ -58,18 +58,18 @@ async def house(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guard
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def walk(house: Guarded) -> Walk:
+async def walk(auth_server: Guarded) -> Walk:
     """What the documentation describes."""
-    result = Walk((await house.member.ask("GET", "/openapi.json")).json)
+    result = Walk((await auth_server.member.request("GET", "/openapi.json")).json)
     assert len(result.routes) > 80
     return result
 
 
-async def test_only_the_listed_routes_are_open(house: Guarded, walk: Walk) -> None:
+async def test_only_the_listed_routes_are_open(auth_server: Guarded, walk: Walk) -> None:
     """Without a credential every route returns 401, except those in the table, which are served."""
     wrong = []
     for route in walk.routes:
-        status, message = await asked(house, route, "")
+        status, message = await asked(auth_server, route, "")
         if route[:2] in OPEN:
             is_right = status < 500 and status != 403 and (status != 401 or "login" in route[1])
         else:
@@ -80,12 +80,12 @@ async def test_only_the_listed_routes_are_open(house: Guarded, walk: Walk) -> No
     assert {route[:2] for route in walk.routes} >= OPEN - {("GET", "/metrics")}
 
 
-async def test_a_role_without_rights_is_denied_everywhere(house: Guarded, walk: Walk) -> None:
+async def test_a_role_without_rights_is_denied_everywhere(auth_server: Guarded, walk: Walk) -> None:
     """A user whose roles allow nothing is denied by every route, and told what it needs."""
-    token = await house.token("nothing")
+    token = await auth_server.token("nothing")
     wrong = []
     for route in guarded_routes(walk):
-        status, message = await asked(house, route, token)
+        status, message = await asked(auth_server, route, token)
         if (status, NAMED.match(message) is not None) != (403, True) and route[
             :2
         ] not in FOR_EVERY_USER:
@@ -93,45 +93,50 @@ async def test_a_role_without_rights_is_denied_everywhere(house: Guarded, walk: 
     assert wrong == []
 
 
-async def test_every_route_rejects_an_expired_token(house: Guarded, walk: Walk) -> None:
+async def test_every_route_rejects_an_expired_token(auth_server: Guarded, walk: Walk) -> None:
     """An expired token is rejected by every route."""
-    expired = forgeries(house.root, rsa_key())["expired"]
+    expired = forgeries(auth_server.root, rsa_key())["expired"]
     for route in guarded_routes(walk):
-        assert await asked(house, route, expired) == (401, INVALID_TOKEN), route
+        assert await asked(auth_server, route, expired) == (401, INVALID_TOKEN), route
 
 
-async def test_a_sample_of_forged_tokens_and_routes_gets_401(house: Guarded, walk: Walk) -> None:
+async def test_a_sample_of_forged_tokens_and_routes_gets_401(
+    auth_server: Guarded, walk: Walk
+) -> None:
     """Some routes reject every forged token with 401, and every route rejects some; the next test
     tries all pairs."""
-    forged = forgeries(house.root, rsa_key())
+    forged = forgeries(auth_server.root, rsa_key())
     assert len(forged) >= 15
     routes = guarded_routes(walk)
     pairs = [(route, name) for route in routes[::12] for name in forged]
     names = list(forged)
     pairs += [(route, names[at % len(names)]) for at, route in enumerate(routes)]
     for route, name in pairs:
-        status, message = await asked(house, route, forged[name])
+        status, message = await asked(auth_server, route, forged[name])
         assert status == 401, (route, name, status, message)
         assert forged[name] not in message
 
 
 @pytest.mark.slow
-async def test_every_route_rejects_every_forged_token(house: Guarded, walk: Walk) -> None:
+async def test_every_route_rejects_every_forged_token(auth_server: Guarded, walk: Walk) -> None:
     """Each forged token is refused with 401 by each route, and quoted by none."""
-    for name, text in forgeries(house.root, rsa_key()).items():
+    for name, text in forgeries(auth_server.root, rsa_key()).items():
         for route in guarded_routes(walk):
-            status, message = await asked(house, route, text)
+            status, message = await asked(auth_server, route, text)
             assert status == 401, (route, name, status, message)
             assert text not in message
 
 
-async def test_a_token_in_the_url_is_not_accepted(house: Guarded) -> None:
+async def test_a_token_in_the_url_is_not_accepted(auth_server: Guarded) -> None:
     """A token in a URL does not authenticate, under any parameter name."""
     for name in ("token", "access_token", "authorization", "api_key"):
-        for target in (f"/v1/users?{name}={house.root}", f"/v1/watch?key=a&{name}={house.root}"):
-            answer = await house.member.ask("GET", target)
+        for target in (
+            f"/v1/users?{name}={auth_server.root}",
+            f"/v1/watch?key=a&{name}={auth_server.root}",
+        ):
+            answer = await auth_server.member.request("GET", target)
             assert answer.status == 401
-            assert house.root not in answer.body.decode()
+            assert auth_server.root not in answer.body.decode()
 
 
 # ---------------------------------------------------------------- the WebSocket
@@ -142,17 +147,17 @@ async def test_the_open_operations_match_their_rules() -> None:
     assert {tag for tag in ANYBODY if not tag.startswith("_")} == OPEN_OPERATIONS
 
 
-async def test_an_anonymous_websocket_is_denied_every_operation(house: Guarded) -> None:
+async def test_an_anonymous_websocket_is_denied_every_operation(auth_server: Guarded) -> None:
     """On a WebSocket without a login, the greeting and every operation are rejected."""
-    async with house.member.web_socket(greet=False) as socket:
+    async with auth_server.member.web_socket(greet=False) as socket:
         for kind in (auth.WhoAmI, auth.UserList):
             early = await socket.call(kind())
             assert isinstance(early, Failure)
             assert early.code in ("invalid_request", "unauthenticated")
     from dataclasses import replace
 
-    async with house.socket("nothing") as socket:
-        (connection,) = house.member.serving.websockets
+    async with auth_server.socket("nothing") as socket:
+        (connection,) = auth_server.member.serving.websockets
         connection.caller = replace(connection.caller, actor="", auth_revision=0)
         for kind in OPERATIONS:
             refused = await socket.call(body_of(kind))
@@ -160,9 +165,9 @@ async def test_an_anonymous_websocket_is_denied_every_operation(house: Guarded) 
             assert (refused.code, refused.message) == ("unauthenticated", USER_EMPTY), kind
 
 
-async def test_a_role_without_rights_is_denied_every_operation(house: Guarded) -> None:
+async def test_a_role_without_rights_is_denied_every_operation(auth_server: Guarded) -> None:
     """On a WebSocket of a user whose roles allow nothing, every operation is denied."""
-    async with house.socket("nothing") as socket:
+    async with auth_server.socket("nothing") as socket:
         for kind in OPERATIONS:
             tag = str(kind.__struct_config__.tag)
             refused = await socket.call(body_of(kind))
@@ -173,9 +178,9 @@ async def test_a_role_without_rights_is_denied_every_operation(house: Guarded) -
             assert NAMED.match(refused.message), (tag, refused.message)
 
 
-async def test_a_caller_without_a_user_learns_what_it_needs(house: Guarded) -> None:
+async def test_a_caller_without_a_user_learns_what_it_needs(auth_server: Guarded) -> None:
     """Like a pod that matches no role rule, it is denied everything, and the cause is named."""
-    node = house.member.node
+    node = auth_server.member.node
     revision = node.machine.auth.revision
     for kind in OPERATIONS:
         missing = []
@@ -189,14 +194,14 @@ async def test_a_caller_without_a_user_learns_what_it_needs(house: Guarded) -> N
         assert refused.value.details["missing"] == missing, kind
 
 
-async def test_an_expired_token_is_denied_every_operation(house: Guarded) -> None:
+async def test_an_expired_token_is_denied_every_operation(auth_server: Guarded) -> None:
     """After its token expires, a WebSocket stays open as anonymous: every operation is rejected."""
 
     def expired() -> Caller:
         raise Unauthenticated(INVALID_TOKEN)
 
-    async with house.socket("nothing") as socket:
-        (connection,) = house.member.serving.websockets
+    async with auth_server.socket("nothing") as socket:
+        (connection,) = auth_server.member.serving.websockets
         connection.identify = expired
         connection.expire_token()
         for kind in OPERATIONS:
@@ -205,10 +210,10 @@ async def test_an_expired_token_is_denied_every_operation(house: Guarded) -> Non
             assert refused.code == "unauthenticated", kind
 
 
-async def test_a_websocket_rejects_forged_tokens(house: Guarded) -> None:
+async def test_a_websocket_rejects_forged_tokens(auth_server: Guarded) -> None:
     """Each forged token is refused in band, and at the upgrade."""
-    forged = forgeries(house.root, rsa_key())
-    async with house.socket("nothing") as socket:
+    forged = forgeries(auth_server.root, rsa_key())
+    async with auth_server.socket("nothing") as socket:
         for name, text in forged.items():
             refused = await socket.call(auth.Reauthenticate(text))
             assert isinstance(refused, Failure), name
@@ -223,7 +228,7 @@ async def test_a_websocket_rejects_forged_tokens(house: Guarded) -> None:
         ("sec-websocket-key", "AAAAAAAAAAAAAAAAAAAAAA=="),
     ]
     for name, text in forged.items():
-        answer = await house.member.ask(
+        answer = await auth_server.member.request(
             "GET", "/v1/ws", b"", [*upgrade, ("authorization", f"Bearer {text}")]
         )
         assert answer.status == 401, name

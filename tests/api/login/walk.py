@@ -98,11 +98,11 @@ class Walk:
 IDS = {"lease", "session", "member", "key_id", "client"}
 
 
-async def asked(house: Guarded, route: tuple[Any, ...], token: str) -> tuple[int, str]:
+async def asked(auth_server: Guarded, route: tuple[Any, ...], token: str) -> tuple[int, str]:
     """Make a request; gives status and message."""
     method, _, target, body = route
     headers = [("authorization", f"Bearer {token}")] if token else []
-    async with house.member.raw() as raw:
+    async with auth_server.member.raw() as raw:
         return await _response_of(raw, method, target, body, headers)
 
 
@@ -110,7 +110,7 @@ async def _response_of(
     raw: Raw, method: str, target: str, body: Any, headers: list[tuple[str, str]]
 ) -> tuple[int, str]:
     payload = body if body is not None else (b"x" if method == "PUT" else b"")
-    answer = await raw.ask(method, target, payload, headers)
+    answer = await raw.request(method, target, payload, headers)
     try:
         return answer.status, answer.error["message"]
     except (KeyError, ValueError, TypeError, InvalidRequest):

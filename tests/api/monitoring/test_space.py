@@ -31,7 +31,7 @@ async def test_the_finding_and_the_metrics_name_the_largest_parts(tmp_path: Path
             (space.SESSIONS, ""),
         ]
         labels = 'domain="storage",what="bytes",namespace="shop",name="messages"'
-        text = (await member.ask("GET", "/v1/cluster/largest")).body.decode()
+        text = (await member.request("GET", "/v1/cluster/largest")).body.decode()
         assert f"coordinator_largest{{{labels}}} {parts[0].size}" in text
 
         async def advice() -> list[str]:

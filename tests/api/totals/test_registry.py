@@ -23,8 +23,8 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Running]:
     """A member with every domain, which has been asked for something."""
     async with running(tmp_path_factory.mktemp("member"), domains=apis()) as made:
-        assert (await made.ask("GET", "/metrics")).status == 200
-        assert (await made.ask("GET", "/v1/services")).status == 200
+        assert (await made.request("GET", "/metrics")).status == 200
+        assert (await made.request("GET", "/v1/services")).status == 200
         yield made
 
 
@@ -43,7 +43,7 @@ async def test_the_page_has_every_metric(member: Running) -> None:
 async def test_every_label_is_declared(member: Running) -> None:
     """Each series has the labels that its metric is registered with."""
     declared = {metric.name: metric.labels for metric in member.app.state.metrics.all()}
-    lines = (await member.ask("GET", "/metrics")).body.decode().splitlines()
+    lines = (await member.request("GET", "/metrics")).body.decode().splitlines()
     series = [re.match(r"(\w+)(?:\{(.*)\})? ", line) for line in lines if line[0] != "#"]
     labelled = set()
     for found in filter(None, series):
@@ -59,6 +59,6 @@ async def test_every_label_is_declared(member: Running) -> None:
 async def test_promtool_accepts_the_metrics(member: Running, repository: Path) -> None:
     """`promtool check metrics` complains only about names that come from etcd."""
     judge = program(repository, "prometheus/usr/bin/promtool")
-    text = (await member.ask("GET", "/metrics")).body
+    text = (await member.request("GET", "/metrics")).body
     complaints = await asyncio.to_thread(complaints_of, judge, text)
     assert [line for line in complaints if not line.startswith("etcd_")] == []

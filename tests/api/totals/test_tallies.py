@@ -110,12 +110,12 @@ async def test_a_failing_tally_loses_only_its_own_figures(
             raise KeyError("wrong")
 
         monkeypatch.setattr(sessions, "change", broken)
-        opened = await member.ask("POST", "/v1/sessions", {"ttl_ms": 3_600_000})
+        opened = await member.request("POST", "/v1/sessions", {"ttl_ms": 3_600_000})
         assert opened.status == 201
-        assert (await member.ask("GET", "/metrics")).status == 200
+        assert (await member.request("GET", "/metrics")).status == 200
         assert "Counting records for metrics failed" in caplog.text
         monkeypatch.undo()
-        text = (await member.ask("GET", "/metrics")).body.decode()
+        text = (await member.request("GET", "/metrics")).body.decode()
         assert "\ncoordinator_sessions 1\n" in text
 
 

@@ -41,7 +41,7 @@ async def do(member: Running, body: Any) -> Any:
 
 async def scraped(member: Running, target: str = "/metrics") -> dict[str, float]:
     """Read the metrics: the value of each series."""
-    answer = await member.ask("GET", target)
+    answer = await member.request("GET", target)
     assert answer.status == 200
     lines = [line for line in answer.body.decode().splitlines() if not line.startswith("#")]
     return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines)}
@@ -168,7 +168,7 @@ async def test_consumer_groups_are_counted(member: Running) -> None:
 @pytest.mark.parametrize("count", ["0", "101", "x"])
 async def test_the_list_of_the_largest_has_a_size_limit(member: Running, count: str) -> None:
     """A request for more names than Prometheus should have to store is rejected."""
-    refused = await member.ask("GET", f"/v1/cluster/largest?count={count}")
+    refused = await member.request("GET", f"/v1/cluster/largest?count={count}")
     assert (refused.status, refused.error["details"]["field"]) == (400, "count")
 
 

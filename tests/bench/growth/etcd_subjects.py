@@ -9,7 +9,7 @@ from typing import Any
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from tests.bench.growth.calls import AT_ONCE, Call, Sizes, do_all
-from tests.server.etcd.client import Grpc, Talk, connected
+from tests.server.etcd.client import Grpc, Stream, connected
 
 PUTS_PER_TXN = 128
 KV, LEASE, WATCH = "/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Watch/"
@@ -75,16 +75,16 @@ async def _unread(grpc: Grpc, path: str, **fields: Any) -> None:
 async def watches(port: int, sizes: tuple[int, ...]) -> Sizes:
     """Watches of other keys."""
     async with connected(port) as grpc:
-        talk = grpc.talk(f"{WATCH}Watch")
+        stream = grpc.stream(f"{WATCH}Watch")
         made = 0
         for size in sizes:
             for number in range(made, size):
-                talk.say(create_request={"key": b"w%07d" % number})
+                stream.send(create_request={"key": b"w%07d" % number})
                 if number % AT_ONCE == 0:
-                    await talk.hear()
+                    await stream.receive()
             for number in range(made, size):
                 if number % AT_ONCE:
-                    await talk.hear()
+                    await stream.receive()
             made = size
             yield [Call("put, by number of watches", _putter(grpc))]
 
@@ -93,20 +93,20 @@ async def listeners(port: int, sizes: tuple[int, ...]) -> Sizes:
     """Watches of one key, each a call of its own, a thousand on each connection."""
     async with contextlib.AsyncExitStack() as stack:
         writer = await stack.enter_async_context(connected(port))
-        talks: list[Talk] = []
+        streams: list[Stream] = []
         for size in sizes:
-            while len(talks) < size:
-                if len(talks) % 1000 == 0:
+            while len(streams) < size:
+                if len(streams) % 1000 == 0:
                     grpc = await stack.enter_async_context(connected(port))
-                talk = grpc.talk(f"{WATCH}Watch")
-                talk.say(create_request={"key": b"told"})
-                assert (await talk.hear()).created
-                talks.append(talk)
+                stream = grpc.stream(f"{WATCH}Watch")
+                stream.send(create_request={"key": b"told"})
+                assert (await stream.receive()).created
+                streams.append(stream)
 
             async def notify_all(number: int) -> None:
                 await writer.call(f"{KV}Put", key=b"told", value=b"v" * 100)
-                for talk in talks:
-                    assert (await talk.hear()).events
+                for stream in streams:
+                    assert (await stream.receive()).events
 
             yield [Call("notify watchers, per watcher", notify_all, 3, size)]
 

@@ -53,7 +53,7 @@ async def test_a_flapping_probe_stays_critical_until_it_has_enough_successes(
         writer.write(b"HTTP/1.1 %s X\r\ncontent-length: 0\r\n\r\n" % status)
         writer.close()
 
-    session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+    session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     path = "/v1/services/flap/instances"
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         body = {
@@ -66,12 +66,14 @@ async def test_a_flapping_probe_stays_critical_until_it_has_enough_successes(
         }
         for key in ("s3cret-old", "s3cret-new"):
             options = {"successes": 3, "headers": {"X-Key": key}}
-            assert (await member.ask("POST", path, body | {"probe_options": options})).status < 300
+            assert (
+                await member.request("POST", path, body | {"probe_options": options})
+            ).status < 300
         await until(lambda: "passing" in seen)
         assert seen[: len(script)] == ["critical"] * len(script)
         for target in (path, f"/v1/sessions/{session}", "/v1/discovery/prometheus"):
-            assert b"s3cret" not in (await member.ask("GET", target)).body
-        await member.ask("DELETE", f"/v1/sessions/{session}")
+            assert b"s3cret" not in (await member.request("GET", target)).body
+        await member.request("DELETE", f"/v1/sessions/{session}")
 
 
 async def test_only_changes_of_a_probe_result_are_reported(member: Running, client: Client) -> None:
@@ -207,12 +209,12 @@ async def test_hanging_instances_do_not_block_other_probes(
 
 async def test_a_probe_is_a_json_object_over_http(member: Running) -> None:
     """Over HTTP a probe is an object, and shown as one."""
-    session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 10_000})).json["session"]
+    session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 10_000})).json["session"]
     instance = {"session": session, "instance": "a", "address": "127.0.0.1", "port": 80}
     probe = {"kind": "http", "target": "/healthz", "every_ms": 10_000, "failures": 3}
     path = "/v1/services/json/instances"
-    created = await member.ask("POST", path, instance | {"probe": probe})
+    created = await member.request("POST", path, instance | {"probe": probe})
     assert created.status < 300
-    assert (await member.ask("GET", path)).json["instances"][0]["probe"] == probe
-    refused = await member.ask("POST", path, instance | {"probe": probe | {"kind": "ping"}})
+    assert (await member.request("GET", path)).json["instances"][0]["probe"] == probe
+    refused = await member.request("POST", path, instance | {"probe": probe | {"kind": "ping"}})
     assert refused.error["message"] == "probe.kind: must be one of http, tcp, grpc"

@@ -100,8 +100,8 @@ async def test_a_permanent_instance_stays_until_it_is_removed(
     assert (await client.services.deregister("db", "main")).changed
     assert await client.services.discover("db") == []
     body = {"session": "0000000000000000", "instance": "main", "permanent": True}
-    assert (await member.ask("POST", "/v1/services/db/instances", body)).status < 300
-    assert (await member.ask("DELETE", "/v1/services/db/instances/main")).json["changed"]
+    assert (await member.request("POST", "/v1/services/db/instances", body)).status < 300
+    assert (await member.request("DELETE", "/v1/services/db/instances/main")).json["changed"]
 
 
 async def test_a_new_worker_of_a_drained_server_stays_drained(

@@ -37,15 +37,17 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 async def register(member: Running) -> None:
     """Register the instances."""
-    session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+    session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     for service, facts in INSTANCES:
         body = {"session": session, **facts}
-        assert (await member.ask("POST", f"/v1/services/{service}/instances", body)).status == 200
+        assert (
+            await member.request("POST", f"/v1/services/{service}/instances", body)
+        ).status == 200
 
 
 async def found(member: Running, query: str = "") -> dict[str, dict[str, str]]:
     """Return the labels of each target, without what their names begin with."""
-    answer = await member.ask("GET", f"{PLACE}{query}")
+    answer = await member.request("GET", f"{PLACE}{query}")
     assert (answer.status, answer.headers["content-type"]) == (200, "application/json")
     groups: list[dict[str, Any]] = answer.json
     return {
@@ -97,7 +99,7 @@ async def test_an_invalid_filter_is_an_error_not_an_empty_list(member: Running) 
         ("?service=", "service"),
         ("?tags=a", "tags"),
     ):
-        answer = await member.ask("GET", f"{PLACE}{query}")
+        answer = await member.request("GET", f"{PLACE}{query}")
         assert answer.status == 400
         assert answer.error["details"]["field"] == field
 
@@ -131,16 +133,16 @@ async def test_targets_need_the_right_to_read_services(tmp_path: Path) -> None:
             ("PUT", "users/prometheus/roles/scrape", {}),
             ("POST", "auth/enable", {}),
         ):
-            answer = await member.ask(method, f"/v1/{place}", body)
+            answer = await member.request(method, f"/v1/{place}", body)
             assert answer.status in (200, 201), answer.body
-        assert (await member.ask("GET", PLACE)).status == 401
+        assert (await member.request("GET", PLACE)).status == 401
         login = {"user": "prometheus", "password": password}
-        token = (await member.ask("POST", "/v1/auth/login", login)).json["token"]
+        token = (await member.request("POST", "/v1/auth/login", login)).json["token"]
         headers = [("authorization", f"Bearer {token}")]
-        assert (await member.ask("GET", PLACE, headers=headers)).status == 403
-        answer = await member.ask("GET", f"{PLACE}?service=orders", headers=headers)
+        assert (await member.request("GET", PLACE, headers=headers)).status == 403
+        answer = await member.request("GET", f"{PLACE}?service=orders", headers=headers)
         assert len(answer.json) == 2
         # What names things beside the metrics is for those who may read the cluster.
-        assert (await member.ask("GET", "/metrics")).status == 200
-        assert (await member.ask("GET", "/v1/cluster/largest")).status == 401
-        assert (await member.ask("GET", "/v1/cluster/largest", headers=headers)).status == 403
+        assert (await member.request("GET", "/metrics")).status == 200
+        assert (await member.request("GET", "/v1/cluster/largest")).status == 401
+        assert (await member.request("GET", "/v1/cluster/largest", headers=headers)).status == 403

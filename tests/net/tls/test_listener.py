@@ -37,8 +37,8 @@ class Echo(asyncio.Protocol):
         self.transport.write(data)  # type: ignore[attr-defined]
 
 
-class House:
-    """A listener, and who came to it.
+class ListeningPort:
+    """A listener, and the connections that it has received.
 
     Attributes:
         made: The protocols of those who came in.
@@ -82,8 +82,10 @@ class House:
 
 
 @asynccontextmanager
-async def house(folder: Path, name: str = "client", **options: Any) -> AsyncIterator[House]:
-    made = House(Authority(folder), name, **options)
+async def listening(
+    folder: Path, name: str = "client", **options: Any
+) -> AsyncIterator[ListeningPort]:
+    made = ListeningPort(Authority(folder), name, **options)
     await made.start()
     try:
         async with asyncio.timeout(HANGING_SECONDS):
@@ -119,7 +121,7 @@ def test_clients_with_a_certificate_are_served(run: Run, tmp_path: Path) -> None
     """Many clients with a certificate are served at once, and all their data arrives."""
 
     async def scene() -> None:
-        async with house(tmp_path) as one:
+        async with listening(tmp_path) as one:
             context = one.context()
             found = await asyncio.gather(*(one.dial(context) for _ in range(10)))
             for number, (reader, writer) in enumerate(found):
@@ -135,7 +137,7 @@ def test_a_plaintext_client_gets_a_plaintext_error(run: Run, tmp_path: Path) -> 
     """A client without TLS gets the plaintext response, and never reaches the application."""
 
     async def scene() -> None:
-        async with house(tmp_path) as one:
+        async with listening(tmp_path) as one:
             reader, writer = await one.dial(None)
             writer.write(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n" + b"x" * 5000)
             assert await reader.read() == b"plain answer"
@@ -150,7 +152,7 @@ def test_a_rejected_certificate_gets_the_reason(run: Run, tmp_path: Path) -> Non
     """A client certificate on the peer port gets the reason, and never reaches the application."""
 
     async def scene() -> None:
-        async with house(tmp_path, "peer") as one:
+        async with listening(tmp_path, "peer") as one:
             reader, writer = await one.dial(one.context())
             assert (await reader.read()).startswith(b"refused: the certificate of CN=alice is no")
             writer.close()
@@ -165,7 +167,7 @@ def test_failed_handshakes_never_reach_the_application(run: Run, tmp_path: Path)
     other."""
 
     async def scene() -> None:
-        async with house(tmp_path) as one:
+        async with listening(tmp_path) as one:
             naked = ssl.create_default_context(cafile=one.authority.file)
             naked.maximum_version = ssl.TLSVersion.TLSv1_2
             with pytest.raises((ssl.SSLError, ConnectionError)):
@@ -190,7 +192,7 @@ def test_a_certificate_reload_keeps_open_connections(run: Run, tmp_path: Path) -
     """After a reload the next connection gets the new certificate, and open ones continue."""
 
     async def scene() -> None:
-        async with house(tmp_path) as one:
+        async with listening(tmp_path) as one:
             context = one.context()
             reader, writer = await one.dial(context)
             one.authority.issue("another", file="server")
@@ -212,7 +214,7 @@ def test_a_stalled_handshake_times_out(run: Run, tmp_path: Path) -> None:
     """A client that sends nothing, or stops during the handshake, is closed at the timeout."""
 
     async def scene() -> None:
-        async with house(tmp_path, handshake_s=0.05) as one:
+        async with listening(tmp_path, handshake_s=0.05) as one:
             silent, first = await one.dial(None)
             halting, second = await one.dial(None)
             second.write(b"\x16\x03\x01\x02\x00")
@@ -229,7 +231,7 @@ def test_the_oldest_silent_connection_is_evicted(run: Run, tmp_path: Path) -> No
     """With too many silent connections, the oldest is closed to admit a new one."""
 
     async def scene() -> None:
-        async with house(tmp_path, pending_max=2) as one:
+        async with listening(tmp_path, pending_max=2) as one:
             silent = [await one.dial(None) for _ in range(2)]
             reader, writer = await one.dial(one.context())
             await echo(reader, writer, b"came in")
@@ -245,7 +247,7 @@ def test_the_oldest_silent_connection_is_evicted(run: Run, tmp_path: Path) -> No
     run(scene())
 
 
-def greeted(one: House, count: int) -> list[socket.socket]:
+def greeted(one: ListeningPort, count: int) -> list[socket.socket]:
     """Connect clients and send their first TLS message, before the listener's loop runs again."""
     clients, context = [], one.context()
     for _ in range(count):
@@ -261,7 +263,7 @@ def test_a_burst_of_handshakes_is_spread_over_turns_of_the_loop(tmp_path: Path, 
     """Other work runs between a few handshakes at a time, and no waiting client is evicted."""
 
     async def scene() -> None:
-        async with house(tmp_path, pending_max=200) as one:
+        async with listening(tmp_path, pending_max=200) as one:
             clients, answered = greeted(one, 150), [0]
             while answered[-1] < len(clients):
                 await asyncio.sleep(0)
@@ -280,7 +282,7 @@ def test_a_client_that_has_left_costs_no_handshake(tmp_path: Path, run) -> None:
     """Its first message is still there to be read, but OpenSSL never sees it."""
 
     async def scene() -> None:
-        async with house(tmp_path) as one:
+        async with listening(tmp_path) as one:
             hellos: list[str | None] = []
             one.credentials.server.sni_callback = lambda _, name, __: hellos.append(name)
             for client in greeted(one, 20):

@@ -182,24 +182,25 @@ class Grpc:
         assert len(found) == 1
         return METHODS[path].response.FromString(found[0])
 
-    def talk(self, path: str, *extra: tuple[str, str]) -> Talk:
+    def stream(self, path: str, *extra: tuple[str, str]) -> Stream:
         """Begin a streaming call."""
-        return Talk(self, path, self.open(path, *extra))
+        return Stream(self, path, self.open(path, *extra))
 
 
-class Talk:
+class Stream:
     """A streaming call."""
 
     def __init__(self, grpc: Grpc, path: str, stream: int) -> None:
-        self.grpc, self.stream = grpc, stream
+        self.grpc = grpc
+        self.id = stream
         self._method = METHODS[path]
         self._payloads = grpc.payloads(stream)
 
-    def say(self, *, last: bool = False, **fields: Any) -> None:
+    def send(self, *, last: bool = False, **fields: Any) -> None:
         """Send a message of these fields."""
-        self.grpc.write(self.stream, self._method.request(**fields), last=last)
+        self.grpc.write(self.id, self._method.request(**fields), last=last)
 
-    async def hear(self) -> Any:
+    async def receive(self) -> Any:
         """Wait for the next message.
 
         Raises:
@@ -211,7 +212,7 @@ class Talk:
     def reset(self) -> None:
         """Cancel the call."""
         code = int(frames.H2Error.CANCEL)
-        self.grpc.send(frames.RST_STREAM, 0, self.stream, struct.pack(">L", code))
+        self.grpc.send(frames.RST_STREAM, 0, self.id, struct.pack(">L", code))
 
 
 @contextlib.asynccontextmanager

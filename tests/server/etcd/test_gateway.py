@@ -31,7 +31,7 @@ def b64(text: bytes) -> str:
 async def ask(member: Running, route: str, body: Any = None) -> tuple[int, Any]:
     """Make a call; give status and body."""
     raw = b"" if body is None else json.dumps(body).encode()
-    answer = await member.ask("POST", f"/v3/{route}", raw, [("content-length", str(len(raw)))])
+    answer = await member.request("POST", f"/v3/{route}", raw, [("content-length", str(len(raw)))])
     assert answer.headers["content-type"] == "application/json"
     return answer.status, answer.json
 
@@ -145,7 +145,7 @@ async def test_a_body_is_parsed_as_json_whatever_its_type(
     member: Running, headers: dict[str, str], body: bytes, status: int
 ) -> None:
     """Content-type, accept and any data after the message are ignored."""
-    answer = await member.ask("POST", "/v3/kv/range", body, list(headers.items()))
+    answer = await member.request("POST", "/v3/kv/range", body, list(headers.items()))
     assert (answer.status, answer.headers["content-type"]) == (status, "application/json")
 
 
@@ -153,12 +153,12 @@ async def test_the_grpc_timeout_header_is_enforced(member: Running) -> None:
     """The grpc-timeout header ends a call that takes longer, and must be valid."""
     header = [("grpc-timeout", "50m")]
     async with member.raw() as held:
-        answer = await held.ask("POST", "/v3/lock/lock", b'{"name":"aGVsZA=="}')
+        answer = await held.request("POST", "/v3/lock/lock", b'{"name":"aGVsZA=="}')
         assert answer.status == 200
-    answer = await member.ask("POST", "/v3/lock/lock", b'{"name":"aGVsZA=="}', header)
+    answer = await member.request("POST", "/v3/lock/lock", b'{"name":"aGVsZA=="}', header)
     text = "context deadline exceeded"
     assert (answer.status, answer.json) == (504, {"error": text, "message": text, "code": 4})
-    answer = await member.ask("POST", "/v3/kv/range", b"", [("grpc-timeout", "1x")])
+    answer = await member.request("POST", "/v3/kv/range", b"", [("grpc-timeout", "1x")])
     text = "invalid grpc-timeout: 1x"
     assert (answer.status, answer.json) == (400, {"error": text, "message": text, "code": 3})
 
@@ -186,7 +186,7 @@ async def test_a_stream_takes_many_messages(
 @pytest.mark.parametrize("body", [b"nope", b'{"ID":"x"}', b"{"])
 async def test_an_unparsable_first_message_fails_the_stream(member: Running, body: bytes) -> None:
     """An unparsable first message is a server error, as with etcd."""
-    answer = await member.ask("POST", "/v3/lease/keepalive", body)
+    answer = await member.request("POST", "/v3/lease/keepalive", body)
     assert (answer.status, answer.json["code"]) == (500, 2)
 
 
@@ -228,14 +228,14 @@ async def test_large_responses_arrive_complete(member: Running) -> None:
 async def test_other_paths_and_methods_are_refused(member: Running) -> None:
     """Only POST to a known route below one of the two prefixes is served."""
     for path in ("/v3/nope", "/v3/kv/rangestream", "/v3beta/", "/v3/kv/range/"):
-        answer = await member.ask("POST", path, b"{}")
+        answer = await member.request("POST", path, b"{}")
         assert (answer.status, answer.body) == (404, b"Not Found\n")
-    answer = await member.ask("GET", "/v3/kv/range")
+    answer = await member.request("GET", "/v3/kv/range")
     assert (answer.status, answer.body) == (405, b"Method Not Allowed\n")
-    answer = await member.ask("POST", "/v3", b"{}")
+    answer = await member.request("POST", "/v3", b"{}")
     assert (answer.status, answer.headers["location"]) == (301, "/v3/")
-    assert (await member.ask("POST", "/v3alpha/kv/range", b"{}")).status == 404
-    answer = await member.ask("POST", "/v3beta/kv/range", b'{"key":"YQ=="}')
+    assert (await member.request("POST", "/v3alpha/kv/range", b"{}")).status == 404
+    answer = await member.request("POST", "/v3beta/kv/range", b'{"key":"YQ=="}')
     assert answer.status == 200
 
 
@@ -301,9 +301,9 @@ async def test_a_snapshot_is_streamed(member: Running) -> None:
 async def test_grpc_and_gateway_watches_see_the_same_events(member: Running, grpc: Grpc) -> None:
     """A gRPC watch and a gateway watch deliver the same events in the same order."""
     span = {"key": b"same/", "range_end": b"same0"}
-    talk = grpc.talk("/etcdserverpb.Watch/Watch")
-    talk.say(create_request=span)
-    assert (await talk.hear()).created
+    watch = grpc.stream("/etcdserverpb.Watch/Watch")
+    watch.send(create_request=span)
+    assert (await watch.receive()).created
     async with member.raw() as raw:
         plain = {name: b64(value) for name, value in span.items()}
         stream = lines(raw, "watch", {"create_request": plain})
@@ -314,7 +314,7 @@ async def test_grpc_and_gateway_watches_see_the_same_events(member: Running, grp
         here: list[tuple[bytes, int]] = []
         there: list[tuple[bytes, int]] = []
         while len(here) < 50:
-            here += [(one.kv.key, one.kv.mod_revision) for one in (await talk.hear()).events]
+            here += [(one.kv.key, one.kv.mod_revision) for one in (await watch.receive()).events]
         while len(there) < 50:
             there += [
                 (base64.b64decode(one["kv"]["key"]), int(one["kv"]["mod_revision"]))
@@ -326,10 +326,10 @@ async def test_grpc_and_gateway_watches_see_the_same_events(member: Running, grp
 
 async def test_health_version_and_metrics_suit_etcds_tools(member: Running) -> None:
     """/health, /version and /metrics have what etcd's tools look for."""
-    assert (await member.ask("GET", "/health")).json == {"health": "true"}
-    version = (await member.ask("GET", "/version")).json
+    assert (await member.request("GET", "/health")).json == {"health": "true"}
+    version = (await member.request("GET", "/version")).json
     assert (version["etcdserver"], version["etcdcluster"]) == ("3.6.14", "3.6.0")
-    assert b"process_resident_memory_bytes " in (await member.ask("GET", "/metrics")).body
+    assert b"process_resident_memory_bytes " in (await member.request("GET", "/metrics")).body
 
 
 async def test_calls_are_counted(member: Running, grpc: Grpc) -> None:
@@ -345,7 +345,7 @@ async def test_calls_are_counted(member: Running, grpc: Grpc) -> None:
     )
 
     async def count(name: str, labels: str) -> float:
-        text = (await member.ask("GET", "/metrics")).body.decode()
+        text = (await member.request("GET", "/metrics")).body.decode()
         found = re.search(re.escape(f"{name}{{{labels}}}") + r" (\S+)", text)
         return float(found[1]) if found is not None else 0.0
 
@@ -372,12 +372,12 @@ async def test_calls_are_counted(member: Running, grpc: Grpc) -> None:
         await count("grpc_server_started_total", watching),
         await count("grpc_server_handled_total", f'{watching},grpc_code="Canceled"'),
     )
-    talk = grpc.talk("/etcdserverpb.Watch/Watch")
-    talk.say(create_request={"key": b"x"})
-    await talk.hear()
+    stream = grpc.stream("/etcdserverpb.Watch/Watch")
+    stream.send(create_request={"key": b"x"})
+    await stream.receive()
     assert await count("grpc_server_started_total", watching) == begun + 1
     assert await count("grpc_server_handled_total", f'{watching},grpc_code="Canceled"') == ended
-    talk.reset()
+    stream.reset()
     await grpc.call("/etcdserverpb.Maintenance/Status")
     cancelled = f'{watching},grpc_code="Canceled"'
     assert await count("grpc_server_handled_total", cancelled) == ended + 1

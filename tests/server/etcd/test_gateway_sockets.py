@@ -33,12 +33,12 @@ def opened(member: Running, route: str, **options: Any) -> connect:
     return connect(f"ws://127.0.0.1:{member.port}/v3/{route}", proxy=None, **options)
 
 
-async def say(socket: ClientConnection, **message: Any) -> None:
+async def send(socket: ClientConnection, **message: Any) -> None:
     """Send a message."""
     await socket.send(json.dumps(message))
 
 
-async def hear(socket: ClientConnection) -> Any:
+async def receive(socket: ClientConnection) -> Any:
     """Give the next result."""
     answer = json.loads(await socket.recv())
     return answer["result"]
@@ -49,16 +49,16 @@ async def test_many_watches_on_a_socket(member: Running, grpc: Grpc) -> None:
     before = len(member.node.hub)
     async with opened(member, "watch") as socket:
         for key in (b"ws/a", b"ws/b"):
-            await say(socket, create_request={"key": base64.b64encode(key).decode()})
-            assert (await hear(socket))["created"] is True
+            await send(socket, create_request={"key": base64.b64encode(key).decode()})
+            assert (await receive(socket))["created"] is True
         await grpc.call(PUT, key=b"ws/b", value=b"1")
-        notification = await hear(socket)
+        notification = await receive(socket)
         assert (notification["watch_id"], notification["events"][0]["kv"]["value"]) == ("1", "MQ==")
-        await say(socket, cancel_request={"watch_id": "1"})
-        assert (await hear(socket))["canceled"] is True
+        await send(socket, cancel_request={"watch_id": "1"})
+        assert (await receive(socket))["canceled"] is True
         await grpc.call(PUT, key=b"ws/b", value=b"2")
         await grpc.call(PUT, key=b"ws/a", value=b"3")
-        assert (await hear(socket))["events"][0]["kv"]["value"] == "Mw=="
+        assert (await receive(socket))["events"][0]["kv"]["value"] == "Mw=="
         assert len(member.serving.http_streams) == 1
     await until(lambda: not member.serving.http_streams and len(member.node.hub) == before)
 
@@ -68,8 +68,8 @@ async def test_a_lease_is_renewed_over_a_socket(member: Running, grpc: Grpc) -> 
     lease = (await grpc.call("/etcdserverpb.Lease/LeaseGrant", TTL=60)).ID
     async with opened(member, "lease/keepalive") as socket:
         for _ in range(3):
-            await say(socket, ID=str(lease))
-            answer = await hear(socket)
+            await send(socket, ID=str(lease))
+            answer = await receive(socket)
             assert (answer["ID"], answer["TTL"]) == (str(lease), "60")
         await socket.send("nonsense")
         error = json.loads(await socket.recv())["error"]
@@ -102,17 +102,17 @@ async def test_a_unary_call_answers_once_and_closes(
 
     monkeypatch.setattr(member.serving.large_change_budget, "take", count)
     async with opened(member, "kv/put") as socket:
-        await say(socket, key="YQ==", value="MQ==")
+        await send(socket, key="YQ==", value="MQ==")
         assert "revision" in json.loads(await socket.recv())["header"]
         await socket.wait_closed()
         assert socket.close_code == 1000
     async with opened(member, "kv/put") as socket:
-        await say(socket, key="YQ==", value="MTEx" * 110_000)
+        await send(socket, key="YQ==", value="MTEx" * 110_000)
         assert "revision" in json.loads(await socket.recv())["header"]
     assert [size > 400_000 for size in counted] == [True]
     assert member.serving.large_change_budget.held_bytes == 0
     async with opened(member, "kv/put") as socket:
-        await say(socket)
+        await send(socket)
         assert json.loads(await socket.recv())["code"] == 3
 
 
@@ -121,7 +121,7 @@ async def test_blank_messages_do_not_use_the_change_budget(member: Running) -> N
     async with opened(member, "kv/put") as socket:
         for _ in range(2):
             await socket.send(" " * 400_000)
-        await say(socket, key="YQ==", value="MQ==")
+        await send(socket, key="YQ==", value="MQ==")
         assert "revision" in json.loads(await socket.recv())["header"]
     assert member.serving.large_change_budget.held_bytes == 0
 
@@ -131,7 +131,7 @@ class Scripted:
 
     Attributes:
         taken: How much of it the server has taken.
-        heard: The answers that the client has read.
+        received: The answers that the client has read.
         is_sent_to: Set once the server has something for it.
         reads: Whether it reads.
     """
@@ -139,7 +139,7 @@ class Scripted:
     def __init__(self, *messages: dict[str, Any]) -> None:
         self.messages = messages
         self.taken = 0
-        self.heard: list[Any] = []
+        self.received: list[Any] = []
         self.is_sent_to, self.reads = asyncio.Event(), asyncio.Event()
 
     async def converse(self, member: Running, route: str) -> None:
@@ -163,7 +163,7 @@ class Scripted:
         if event["type"] == "websocket.send":
             self.is_sent_to.set()
             await self.reads.wait()
-            self.heard.append(json.loads(event["text"]))
+            self.received.append(json.loads(event["text"]))
 
 
 async def test_a_refused_call_does_nothing(
@@ -178,7 +178,7 @@ async def test_a_refused_call_does_nothing(
     client = Scripted({"key": "cmVmdXNlZA==", "value": "MQ=="})
     client.reads.set()
     await client.converse(member, "kv/put")
-    assert [answer["code"] for answer in client.heard] == [8]
+    assert [answer["code"] for answer in client.received] == [8]
     await grpc.call(PUT, key=b"later")
     assert not (await grpc.call("/etcdserverpb.KV/Range", key=b"refused")).kvs
 
@@ -193,7 +193,7 @@ async def test_a_client_that_never_reads_is_paused(
     await client.is_sent_to.wait()
     assert client.taken < 50
     client.reads.set()
-    await until(lambda: len(client.heard) == 500)
+    await until(lambda: len(client.received) == 500)
     serving.cancel()
 
 
@@ -207,20 +207,20 @@ async def test_many_messages_take_turns_with_others(member: Running) -> None:
     served = services(member.serving, Backups(member.node))["/etcdserverpb.Lease/LeaseKeepAlive"]
     call = GatewayCall(member.serving, served)
     call.handler = Echo()
-    saying = asyncio.ensure_future(call.feed([served.method.request()] * 1000))
+    sending = asyncio.ensure_future(call.feed([served.method.request()] * 1000))
     await asyncio.sleep(0)
     assert len(call.payloads) == 100
-    await saying
+    await sending
     assert len(call.payloads) == 1000
 
-    async def hear_all() -> None:
+    async def receive_all() -> None:
         while call.payloads:
             await call.next_payload()
 
-    hearing = asyncio.ensure_future(hear_all())
+    receiving = asyncio.ensure_future(receive_all())
     await asyncio.sleep(0)
     assert 900 <= len(call.payloads) < 1000
-    await hearing
+    await receiving
     call.close()
 
 
@@ -247,11 +247,11 @@ async def test_opening_a_socket_checks_origin_path_and_token(tmp_path: Path) -> 
         program = {"additional_headers": {"authorization": answer.token}}
         for options in (page, program):
             async with opened(member, "watch", **options) as socket:
-                await say(socket, create_request=create)
-                assert "canceled" not in await hear(socket)
+                await send(socket, create_request=create)
+                assert "canceled" not in await receive(socket)
         async with opened(member, "watch") as socket:
-            await say(socket, create_request=create)
-            assert (await hear(socket))["canceled"] is True
+            await send(socket, create_request=create)
+            assert (await receive(socket))["canceled"] is True
 
 
 async def test_limits_hold_for_sockets(tmp_path: Path) -> None:
@@ -270,8 +270,8 @@ async def test_limits_hold_for_sockets(tmp_path: Path) -> None:
             lambda: not slots.connections and not member.serving.partial_requests.held_bytes
         )
         async with opened(member, "watch") as socket:
-            await say(socket, create_request={"key": "YQ=="})
-            await hear(socket)
+            await send(socket, create_request={"key": "YQ=="})
+            await receive(socket)
             await (await socket.ping())
             assert not member.serving.partial_requests.held_bytes
             member.server.stop()

@@ -26,10 +26,10 @@ async def test_a_healthy_member_reports_serving(grpc: Grpc) -> None:
 async def test_a_health_watch_stays_open(grpc: Grpc) -> None:
     """A health watch reports the status at once and stays open, also for an unknown service."""
     for service, status in (("", 1), ("etcdserverpb.KV", 3)):
-        talk = grpc.talk(f"{HEALTH}Watch")
-        talk.say(service=service, last=True)
-        assert (await talk.hear()).status == status
-        more = asyncio.ensure_future(talk.hear())
+        stream = grpc.stream(f"{HEALTH}Watch")
+        stream.send(service=service, last=True)
+        assert (await stream.receive()).status == status
+        more = asyncio.ensure_future(stream.receive())
         await grpc.call(f"{HEALTH}Check")
         assert not more.done()
         more.cancel()

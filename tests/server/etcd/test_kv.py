@@ -64,7 +64,7 @@ async def test_a_long_answer_is_one_message(
     asked = {"key": b64encode(b"long/").decode(), "range_end": b64encode(b"long0").decode()}
     body = json.dumps(asked | {"limit": len(keys) - 1}).encode()
     head = [("content-length", str(len(body)))]
-    answer = (await member.ask("POST", "/v3/kv/range", body, head)).json
+    answer = (await member.request("POST", "/v3/kv/range", body, head)).json
     assert [b64decode(kv["key"]) for kv in answer["kvs"]] == keys[:-1]
     assert (answer["count"], answer["more"]) == (str(len(keys)), True)
     sizes: list[int] = []

@@ -68,18 +68,18 @@ async def test_invalid_lease_requests_get_etcds_errors(grpc: Grpc) -> None:
 async def test_renewals_are_answered_one_by_one(grpc: Grpc) -> None:
     """Each renewal on a stream is answered with the TTL, or without one if there is no lease."""
     await grpc.call(f"{LEASE}Grant", TTL=60, ID=900)
-    talk = grpc.talk(f"{LEASE}KeepAlive")
-    talk.say(ID=900)
-    answer = await talk.hear()
+    stream = grpc.stream(f"{LEASE}KeepAlive")
+    stream.send(ID=900)
+    answer = await stream.receive()
     assert (answer.ID, answer.TTL) == (900, 60)
     assert answer.header.cluster_id
-    talk.say(ID=901)
-    answer = await talk.hear()
+    stream.send(ID=901)
+    answer = await stream.receive()
     assert (answer.ID, answer.TTL) == (901, 0)
-    talk.say(ID=900, last=True)
-    assert (await talk.hear()).TTL == 60
+    stream.send(ID=900, last=True)
+    assert (await stream.receive()).TTL == 60
     with pytest.raises(StopAsyncIteration):
-        await talk.hear()
+        await stream.receive()
 
 
 async def test_lease_calls_do_not_see_sessions(grpc: Grpc, member: Running) -> None:
@@ -88,9 +88,9 @@ async def test_lease_calls_do_not_see_sessions(grpc: Grpc, member: Running) -> N
     assert 4242 not in [one.ID for one in (await grpc.call(f"{LEASE}Leases")).leases]
     assert (await grpc.call(f"{LEASE}TimeToLive", ID=4242)).TTL == -1
     assert await refused(grpc, "Revoke", ID=4242) == (5, "etcdserver: requested lease not found")
-    talk = grpc.talk(f"{LEASE}KeepAlive")
-    talk.say(ID=4242)
-    assert (await talk.hear()).TTL == 0
+    stream = grpc.stream(f"{LEASE}KeepAlive")
+    stream.send(ID=4242)
+    assert (await stream.receive()).TTL == 0
 
 
 async def test_leases_are_listed_by_expiry(grpc: Grpc) -> None:

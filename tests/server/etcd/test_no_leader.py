@@ -39,19 +39,19 @@ async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> 
             with pytest.raises(Refused, match="14: etcdserver: no leader"):
                 await grpc.call(RANGE, NEEDS, key=b"a", serializable=True)
             for path, fields in STREAMS.items():
-                talk = grpc.talk(path, NEEDS)
-                talk.say(**fields)
+                stream = grpc.stream(path, NEEDS)
+                stream.send(**fields)
                 with pytest.raises(Refused, match="14: etcdserver: no leader"):
-                    await talk.hear()
+                    await stream.receive()
             assert not (await grpc.call(RANGE, key=b"a", serializable=True)).kvs
             read = {"key": "YQ==", "serializable": True}
             headers = [("grpc-metadata-hasleader", "true")]
-            answer = await member.ask("POST", "/v3/kv/range", read, headers)
+            answer = await member.request("POST", "/v3/kv/range", read, headers)
             assert (answer.status, answer.json["error"]) == (503, "etcdserver: no leader")
             url = f"ws://127.0.0.1:{member.port}/v3/watch"
             async with connect(url, proxy=None, additional_headers=headers) as socket:
                 assert json.loads(await socket.recv())["error"] == "etcdserver: no leader"
-            assert (await member.ask("POST", "/v3/kv/range", read)).status == 200
+            assert (await member.request("POST", "/v3/kv/range", read)).status == 200
             member.serving.leader_wait.timeout_s = 0.0
             with pytest.raises(Refused, match="14: etcdserver: request timed out"):
                 await grpc.call(PUT, key=b"a")
@@ -59,9 +59,9 @@ async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> 
             await until(
                 lambda: bool(member.node.replica.standing.lead) and not leader_watch.is_leaderless
             )
-            talk = grpc.talk("/etcdserverpb.Watch/Watch", NEEDS)
-            talk.say(create_request={"key": b"a"})
-            assert (await talk.hear()).created
+            stream = grpc.stream("/etcdserverpb.Watch/Watch", NEEDS)
+            stream.send(create_request={"key": b"a"})
+            assert (await stream.receive()).created
 
 
 async def test_changes_wait_for_a_leader(tmp_path: Path) -> None:
@@ -80,7 +80,7 @@ async def test_changes_wait_for_a_leader(tmp_path: Path) -> None:
         ):
             put = asyncio.ensure_future(grpc.call(PUT, key=b"a", value=b"1"))
             body = {"key": "Yg==", "value": "MQ=="}
-            other_put = asyncio.ensure_future(member.ask("POST", "/v3/kv/put", body))
+            other_put = asyncio.ensure_future(member.request("POST", "/v3/kv/put", body))
             url = f"ws://127.0.0.1:{member.port}/v3/kv/put"
             socket = await clients.enter_async_context(connect(url, proxy=None))
             await socket.send('{"key": "Yw==", "value": "MQ=="}')

@@ -221,10 +221,10 @@ async def test_any_user_may_read_auth_status_and_itself(guarded: Guarded) -> Non
         assert not (await grpc.call(f"{API}Auth/UserGet", token, name="bob")).roles
         with pytest.raises(Refused, match=f"7: {DENIED}"):
             await grpc.call(f"{API}Auth/UserGet", token, name="nobody")
-        talk = grpc.talk(f"{API}Lease/LeaseKeepAlive", token)
-        talk.say(ID=77)
+        stream = grpc.stream(f"{API}Lease/LeaseKeepAlive", token)
+        stream.send(ID=77)
         with pytest.raises(Refused, match=f"7: {DENIED}"):
-            await talk.hear()
+            await stream.receive()
 
 
 async def test_root_may_call_everything(guarded: Guarded) -> None:
@@ -254,7 +254,7 @@ async def through(
     async with guarded.member.raw() as one, asyncio.timeout(20):
         given = [*headers, ("content-length", str(len(raw)))]
         if path != WATCH:
-            answer = await one.ask("POST", f"/v3/{route}", raw, given)
+            answer = await one.request("POST", f"/v3/{route}", raw, given)
             return answer.status, answer.json if answer.body else {}
         lines = [f"{name}: {value}" for name, value in (("host", "127.0.0.1"), *given)]
         one.send("\r\n".join(("POST /v3/watch HTTP/1.1", *lines, "", "")).encode() + raw)

@@ -22,12 +22,12 @@ SPAN = {"key": b"s/", "range_end": b"s0"}
 
 async def streamed(grpc: Grpc, **fields: Any) -> list[Any]:
     """Give the portions of a range."""
-    talk = grpc.talk(STREAM)
-    talk.say(**fields, last=True)
+    stream = grpc.stream(STREAM)
+    stream.send(**fields, last=True)
     found = []
     while True:
         try:
-            found.append((await talk.hear()).range_response)
+            found.append((await stream.receive()).range_response)
         except StopAsyncIteration:
             return found
 
@@ -79,19 +79,19 @@ async def test_a_slow_range_reader_still_gets_watch_events(
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
         slow.writer.write(frames.window_update(0, 1 << 24))
         slow.replenishes = False
-        watch = slow.talk(WATCH)
-        watch.say(create_request={"key": b"news"})
-        assert (await watch.hear()).created
-        talk = slow.talk(path)
-        talk.say(**fields, last=True)
-        while (frame := await slow.frame(talk.stream)) and frame.kind != frames.DATA:
+        watch = slow.stream(WATCH)
+        watch.send(create_request={"key": b"news"})
+        assert (await watch.receive()).created
+        stream = slow.stream(path)
+        stream.send(**fields, last=True)
+        while (frame := await slow.frame(stream.id)) and frame.kind != frames.DATA:
             pass
         await grpc.call(PUT, key=b"news")
         if path == RANGE:
-            talk.reset()
-        assert (await watch.hear()).events[0].kv.key == b"news"
+            stream.reset()
+        assert (await watch.receive()).events[0].kv.key == b"news"
         if path == STREAM:
-            slow.writer.write(frames.window_update(talk.stream, 1 << 24))
+            slow.writer.write(frames.window_update(stream.id, 1 << 24))
 
 
 async def test_a_slow_watch_holds_up_no_other(member: Running, grpc: Grpc) -> None:
@@ -101,16 +101,16 @@ async def test_a_slow_watch_holds_up_no_other(member: Running, grpc: Grpc) -> No
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
         slow.writer.write(frames.window_update(0, 1 << 24))
         slow.replenishes = False
-        many, few = slow.talk(WATCH), slow.talk(WATCH)
+        many, few = slow.stream(WATCH), slow.stream(WATCH)
         for watch, key in ((many, b"many"), (few, b"few")):
-            watch.say(create_request={"key": key})
-            assert (await watch.hear()).created
+            watch.send(create_request={"key": key})
+            assert (await watch.receive()).created
         for _ in range(400):
             await grpc.call(PUT, key=b"many", value=b"v" * 1000)
-        slow.writer.write(frames.window_update(many.stream, 5000))
-        await many.hear()
+        slow.writer.write(frames.window_update(many.id, 5000))
+        await many.receive()
         await grpc.call(PUT, key=b"few")
         asked = slow.open(RANGE)
         slow.write(asked, METHODS[RANGE].request(key=b"few", keys_only=True), last=True)
         assert (await slow.answer(asked, RANGE)).count == 1
-        assert (await few.hear()).events[0].kv.key == b"few"
+        assert (await few.receive()).events[0].kv.key == b"few"

@@ -119,14 +119,14 @@ async def test_an_election_has_one_leader_at_a_time(grpc: Grpc) -> None:
 
 async def test_leaders_are_observed(grpc: Grpc, member: Running) -> None:
     """Observe reports each leader and each proclamation, including those of later leaders."""
-    talk = grpc.talk(f"{ELECTION}Observe")
-    talk.say(name=b"seen", last=True)
+    stream = grpc.stream(f"{ELECTION}Observe")
+    stream.send(name=b"seen", last=True)
     hub = member.node.hub
     before = len(hub)
     await until(lambda: len(hub) > before)
 
     async def heard() -> Any:
-        kv = (await talk.hear()).kv
+        kv = (await stream.receive()).kv
         return kv.key, kv.value
 
     one = await grpc.call(
@@ -142,5 +142,5 @@ async def test_leaders_are_observed(grpc: Grpc, member: Running) -> None:
     await grpc.call(f"{ELECTION}Resign", leader=one.leader)
     assert (await waiting).leader.key == b"seen/f2"
     assert await heard() == (b"seen/f2", b"3")
-    talk.reset()
+    stream.reset()
     await until(lambda: len(hub) <= before)

@@ -33,7 +33,7 @@ grpc_server_handling_seconds_bucket grpc_server_started_total process_resident_m
 async def read(member: Running) -> dict[str, float]:
     """Give the sum of each metric over its labels."""
     found: dict[str, float] = {}
-    text = (await member.ask("GET", "/metrics")).body.decode()
+    text = (await member.request("GET", "/metrics")).body.decode()
     for name, value in re.findall(r"^(\w+)(?:{.*})? (\S+)$", text, re.MULTILINE):
         found[name] = found.get(name, 0.0) + float(value)
     return found
@@ -45,16 +45,16 @@ async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
         name = cluster.follower()
         member = cluster.members[name]
         put = {"key": "YQ==", "value": "MQ=="}
-        assert (await member.ask("POST", "/v3/kv/put", put)).status == 200
-        await member.ask("GET", "/health")
+        assert (await member.request("POST", "/v3/kv/put", put)).status == 200
+        await member.request("GET", "/health")
         before = await read(member)
         links = {name for name in MIXIN if "_peer_" in name}  # These have no sockets.
         assert [name for name in MIXIN if name not in before.keys() | links] == []
         assert before["etcd_server_health_success"] >= 1
         cluster.cut_off(name)
         await until(lambda: member.node.cluster.leader_watch.is_leaderless)
-        assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 503
-        assert (await member.ask("GET", "/health")).status == 503
+        assert (await member.request("PUT", "/v1/kv/a", b"1")).status == 503
+        assert (await member.request("GET", "/health")).status == 503
         after = await read(member)
         assert after["etcd_server_health_failures"] == before["etcd_server_health_failures"] + 1
         failed = "etcd_server_proposals_failed_total"

@@ -40,9 +40,9 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 @pytest_asyncio.fixture(loop_scope="module")
 async def session(member: Running) -> AsyncIterator[str]:
     """A session, whose instances end with the test."""
-    opened = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+    opened = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     yield opened
-    await member.ask("DELETE", f"/v1/sessions/{opened}")
+    await member.request("DELETE", f"/v1/sessions/{opened}")
 
 
 async def register(member: Running, session: str, service: str, instance: str, **facts: Any) -> int:
@@ -50,7 +50,7 @@ async def register(member: Running, session: str, service: str, instance: str, *
     body = {"session": session, "instance": instance, "address": "10.0.0.5", "port": 80} | facts
     namespace = body.pop("namespace", "default")
     target = f"/v1/services/{service}/instances?namespace={namespace}"
-    answer = await member.ask("POST", target, body)
+    answer = await member.request("POST", target, body)
     assert answer.status == 200, answer.body
     revision: int = answer.json["revision"]
     return revision
@@ -104,9 +104,9 @@ async def test_ranges_return_dns_records(member: Running, grpc: Grpc, session: s
     found = await grpc.call(RANGE, **wide, sort_order="ASCEND", sort_target="MOD", limit=5)
     assert names(found) == [aliases[2], *both[3:], aliases[1]]
     assert (await grpc.call(RANGE, **wide, count_only=True)).count == 14
-    talk = grpc.talk(STREAM)
-    talk.say(**orders, last=True)
-    assert names((await talk.hear()).range_response) == both
+    stream = grpc.stream(STREAM)
+    stream.send(**orders, last=True)
+    assert names((await stream.receive()).range_response) == both
 
     await register(member, session, "orders", "a", status="draining")
     assert names(await grpc.call(RANGE, **orders)) == both[3:]
@@ -146,9 +146,9 @@ async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, sessio
     gone = await grpc.call(DELETE, key=b"/skydns", range_end=b"/skydnt")
     assert gone.deleted >= 2
     own = f"/v1/kv/{(PLACE + b'own').decode().replace('/', '%2F')}"
-    assert (await member.ask("PUT", own, b"{}")).status == 200
+    assert (await member.request("PUT", own, b"{}")).status == 200
     assert names(await grpc.call(RANGE, **ALL)) == sorted((b"own", *EVERY_RECORD))
-    assert (await member.ask("DELETE", own)).status == 200
+    assert (await member.request("DELETE", own)).status == 200
     assert names(await grpc.call(RANGE, key=host)) == [b"orders/a/host"]
 
 
@@ -159,9 +159,9 @@ async def test_watch_events_of_dns_records_match_ranges(
     in the past or restarts midway."""
     chance = random.Random(7)
     start = member.node.revision + 1
-    live, old = (grpc.talk(WATCH) for _ in "ab")
-    live.say(create_request=EVERYTHING | {"start_revision": start})
-    assert (await live.hear()).created
+    live, old = (grpc.stream(WATCH) for _ in "ab")
+    live.send(create_request=EVERYTHING | {"start_revision": start})
+    assert (await live.receive()).created
     known = {kv.key: kv.value for kv in (await grpc.call(RANGE, **EVERYTHING)).kvs}
     begun = dict(known)
     last = 0
@@ -175,13 +175,13 @@ async def test_watch_events_of_dns_records_match_ranges(
             last = await register(member, session, "orders", chance.choice("abc"), **facts)
     end = (await grpc.call(PUT, key=b"end", value=b"")).header.revision
     assert end > last
-    old.say(create_request=EVERYTHING | {"start_revision": start, "prev_kv": True})
-    assert (await old.hear()).created
-    for talk, state in ((live, known), (old, begun)):
+    old.send(create_request=EVERYTHING | {"start_revision": start, "prev_kv": True})
+    assert (await old.receive()).created
+    for stream, state in ((live, known), (old, begun)):
         while b"end" not in state:
-            answer = await talk.hear()
+            answer = await stream.receive()
             for event in answer.events:
-                if talk is old and event.type:
+                if stream is old and event.type:
                     assert event.prev_kv.value == state[event.kv.key]
                 if event.type:
                     del state[event.kv.key]
@@ -197,18 +197,18 @@ async def test_dns_record_history_is_replayed_after_a_restart(tmp_path: Path) ->
     critical, and the deletions carry its previous records."""
     settings: dict[str, Any] = {"domains": apis(), "dns_zones": ("svc.example",)}
     async with running(tmp_path, **settings) as member:
-        session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+        session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
         start = member.node.revision + 1
         for status in ("passing", "critical", "warning"):
             await register(member, session, "orders", "a", status=status)
     async with running(tmp_path, **settings) as member, connected(member.port) as grpc:
         assert member.node.keyspace.log.first > start
-        watch = grpc.talk(WATCH)
-        watch.say(create_request=ALL | {"start_revision": start, "prev_kv": True})
-        assert (await watch.hear()).created
+        watch = grpc.stream(WATCH)
+        watch.send(create_request=ALL | {"start_revision": start, "prev_kv": True})
+        assert (await watch.receive()).created
         events: list[Any] = []
         while len(events) < 12:
-            events += (await watch.hear()).events
+            events += (await watch.receive()).events
     keys = [event.kv.key.removeprefix(PLACE) for event in events]
     assert keys == EVERY_RECORD + sorted(EVERY_RECORD) + EVERY_RECORD
     assert [event.type for event in events] == [0] * 4 + [1] * 4 + [0] * 4
@@ -221,7 +221,7 @@ async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None
     """A user sees the records if a role may read their keys, and needs no other permission."""
     settings: dict[str, Any] = {"dns_zones": ("svc.example",), "password_cost": 10}
     async with running(tmp_path, domains=apis(), **settings) as member:
-        session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+        session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
         await register(member, session, "orders", "a")
         auth = "/etcdserverpb.Auth/"
         async with connected(member.port) as grpc:
@@ -241,9 +241,9 @@ async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None
             assert len((await grpc.call(RANGE, await token("dns"), **ALL)).kvs) == len(EVERY_RECORD)
             with pytest.raises(Refused, match="permission denied"):
                 await grpc.call(RANGE, await token("other"), **ALL)
-            watch = grpc.talk(WATCH, await token("other"))
-            watch.say(create_request=ALL)
-            assert "permission denied" in (await watch.hear()).cancel_reason
+            watch = grpc.stream(WATCH, await token("other"))
+            watch.send(create_request=ALL)
+            assert "permission denied" in (await watch.receive()).cancel_reason
 
 
 async def test_dns_records_are_served_without_a_leader(tmp_path: Path) -> None:
@@ -252,7 +252,7 @@ async def test_dns_records_are_served_without_a_leader(tmp_path: Path) -> None:
     async with together(tmp_path, domains=apis(), dns_zones=zones) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
-        session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+        session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
         revision = await register(member, session, "orders", "a")
         await until(lambda: member.node.revision >= revision)
         cluster.cut_off(name)

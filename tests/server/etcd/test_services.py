@@ -171,15 +171,15 @@ async def test_leadership_moves_only_to_a_voter(grpc: Grpc) -> None:
 async def test_a_snapshot_is_a_backup(grpc: Grpc, tmp_path: Path) -> None:
     """The stream is a backup that can be restored: whole blocks, then their SHA-256."""
     await grpc.call("/etcdserverpb.KV/Put", key=b"saved")
-    talk = grpc.talk(f"{MAINTENANCE}Snapshot")
-    talk.say(last=True)
+    stream = grpc.stream(f"{MAINTENANCE}Snapshot")
+    stream.send(last=True)
     content, left = b"", 1
     while left:
-        answer = await talk.hear()
+        answer = await stream.receive()
         content += answer.blob
         left = answer.remaining_bytes
     with pytest.raises(StopAsyncIteration):
-        await talk.hear()
+        await stream.receive()
     assert len(content) % 512 == hashlib.sha256().digest_size
     assert hashlib.sha256(content[:-32]).digest() == content[-32:]
     backup = tmp_path / "backup.db"

@@ -42,7 +42,7 @@ async def test_alpn_selects_the_http_version(
             assert answer.header.revision == 2
         else:
             grpc.task.cancel()
-            answer = await Raw(grpc.reader, grpc.writer).ask("GET", "/health")
+            answer = await Raw(grpc.reader, grpc.writer).request("GET", "/health")
             assert answer.status == 200
 
 

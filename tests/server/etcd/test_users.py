@@ -71,19 +71,19 @@ async def test_the_role_of_root_allows_everything(people: People) -> None:
 async def test_revoking_a_permission_ends_its_watches(people: People) -> None:
     """Revoking a permission ends the watches that need it, and no others of the stream."""
     token = await people.join("watcher", (b"a", b""), (b"b", b""))
-    talk = people.grpc.talk(f"{API}Watch/Watch", token)
+    stream = people.grpc.stream(f"{API}Watch/Watch", token)
     for key in (b"a", b"b"):
-        talk.say(create_request={"key": key})
-        assert (await talk.hear()).created
+        stream.send(create_request={"key": key})
+        assert (await stream.receive()).created
     await people.auth("RoleRevokePermission", role="watcher", key=b"a")
     async with asyncio.timeout(50):
-        ended = await talk.hear()
+        ended = await stream.receive()
     assert (ended.watch_id, ended.canceled, ended.cancel_reason) == (0, True, DENIED)
     for key in (b"a", b"b"):
         await people.grpc.call(f"{API}KV/Put", people.root, key=key)
-    (event,) = (await talk.hear()).events
+    (event,) = (await stream.receive()).events
     assert event.kv.key == b"b"
-    talk.reset()
+    stream.reset()
 
 
 async def test_revoking_a_permission_ends_observe(people: People) -> None:
@@ -91,41 +91,41 @@ async def test_revoking_a_permission_ends_observe(people: People) -> None:
     token = await people.join("observer", (b"e/", b"e0"))
     campaign = "/v3electionpb.Election/"
     won = await people.grpc.call(f"{campaign}Campaign", token, name=b"e", value=b"me")
-    talk = people.grpc.talk(f"{campaign}Observe", token)
-    talk.say(name=b"e")
-    assert (await talk.hear()).kv.key == won.leader.key
+    stream = people.grpc.stream(f"{campaign}Observe", token)
+    stream.send(name=b"e")
+    assert (await stream.receive()).kv.key == won.leader.key
     await people.auth("UserRevokeRole", name="observer", role="observer")
     with pytest.raises(Refused, match="2: etcdserver: permission denied"):
         async with asyncio.timeout(50):
-            await talk.hear()
+            await stream.receive()
 
 
 async def test_revoking_a_permission_stops_lease_renewals(people: People) -> None:
     """The next renewal on a stream is denied once its user has lost write permission."""
     token = await people.join("renewer", (b"r", b""))
     lease = await people.grpc.call(f"{API}Lease/LeaseGrant", token, TTL=60)
-    talk = people.grpc.talk(f"{API}Lease/LeaseKeepAlive", token)
-    talk.say(ID=lease.ID)
-    assert (await talk.hear()).TTL == 60
+    stream = people.grpc.stream(f"{API}Lease/LeaseKeepAlive", token)
+    stream.send(ID=lease.ID)
+    assert (await stream.receive()).TTL == 60
     await people.auth("RoleDelete", role="renewer")
-    talk.say(ID=lease.ID)
+    stream.send(ID=lease.ID)
     with pytest.raises(Refused, match="7: etcdserver: permission denied"):
-        await talk.hear()
+        await stream.receive()
 
 
 async def test_a_password_change_invalidates_tokens(people: People) -> None:
     """After a password change, clients get etcd's error that makes them log in again."""
     token = await people.join("changer", (b"c", b""))
     await people.grpc.call(f"{API}KV/Put", token, key=b"c")
-    talk = people.grpc.talk(f"{API}Watch/Watch", token)
-    talk.say(create_request={"key": b"c"})
-    assert (await talk.hear()).created
+    stream = people.grpc.stream(f"{API}Watch/Watch", token)
+    stream.send(create_request={"key": b"c"})
+    assert (await stream.receive()).created
     await people.auth("UserChangePassword", name="changer", password="new")
     for call, fields in (("Put", {"key": b"c"}), ("Range", {"key": b"c"})):
         with pytest.raises(Refused, match="16: etcdserver: invalid auth token"):
             await people.grpc.call(f"{API}KV/{call}", token, **fields)
     async with asyncio.timeout(50):
-        assert "invalid auth token" in (await talk.hear()).cancel_reason
+        assert "invalid auth token" in (await stream.receive()).cancel_reason
     await people.grpc.call(f"{API}KV/Put", await people.login("changer", "new"), key=b"c")
 
 

@@ -76,7 +76,7 @@ def put(key: str, value: bytes, *, chunked: bool = False, head: bytes = OFFER) -
 async def stored(front: Front, key: str) -> bytes | None:
     """Read a value; None if there is no such key."""
     async with front.raw() as raw:
-        answer = await raw.ask("GET", f"/v1/kv/{key}?raw=true")
+        answer = await raw.request("GET", f"/v1/kv/{key}?raw=true")
     return answer.body if answer.status == 200 else None
 
 
@@ -92,7 +92,7 @@ async def test_an_http2_upgrade_offer_keeps_the_body(front: Front, chunked: bool
                 for _ in range(3):
                     await asyncio.sleep(0)  # The server reads what has come.
             assert (await raw.answer()).status == 200
-            assert (await raw.ask("GET", front.ping)).status == 200
+            assert (await raw.request("GET", front.ping)).status == 200
         assert await stored(front, key) == INNER
     assert await stored(front, "smuggled") is None
 
@@ -170,7 +170,9 @@ async def test_headers_up_to_the_limits_are_accepted(front: Front) -> None:
     """Headers up to the limits pass, in every request of a connection."""
     async with front.raw() as raw:
         for _ in range(3):
-            assert (await raw.ask("GET", front.ping, headers=[("a", "x" * 300)] * 95)).status == 200
+            assert (
+                await raw.request("GET", front.ping, headers=[("a", "x" * 300)] * 95)
+            ).status == 200
 
 
 async def test_a_client_that_tries_tls_gets_an_explanation(front: Front) -> None:

@@ -14,7 +14,7 @@ PREFLIGHT = [("access-control-request-method", "PUT")]
 async def test_every_kind_of_answer_is_shared_with_a_named_origin(tmp_path):
     origins = ("HTTPS://App.example:443/",)
     async with running(tmp_path, allowed_origins=origins, domains=apis()) as member:
-        listed = await member.ask("GET", "/v1/services/web/instances")
+        listed = await member.request("GET", "/v1/services/web/instances")
         assert listed.headers["vary"] == "Origin"
         for method, path, headers, status in (
             ("OPTIONS", "/v1/kv/a", PREFLIGHT, 204),
@@ -24,7 +24,7 @@ async def test_every_kind_of_answer_is_shared_with_a_named_origin(tmp_path):
             ("GET", "/v1/kv?token=secret", [], 400),
             ("GET", "/v1/kv", [("host", "unknown.example")], 403),
         ):
-            answer = await member.ask(method, path, headers=[("origin", APP), *headers])
+            answer = await member.request(method, path, headers=[("origin", APP), *headers])
             assert (answer.status, answer.headers["vary"]) == (status, "Origin")
             assert answer.headers["access-control-allow-origin"] == APP
             assert "access-control-allow-credentials" not in answer.headers
@@ -34,7 +34,9 @@ async def test_every_kind_of_answer_is_shared_with_a_named_origin(tmp_path):
 async def test_other_origins_get_nothing_and_are_logged_once(tmp_path, caplog, origin):
     async with running(tmp_path, allowed_origins=(APP, "*", "null")) as member:
         for method in ("GET", "OPTIONS"):
-            answer = await member.ask(method, "/v1/kv", headers=[("origin", origin), *PREFLIGHT])
+            answer = await member.request(
+                method, "/v1/kv", headers=[("origin", origin), *PREFLIGHT]
+            )
             assert not [name for name in answer.headers if name.startswith("access-control")]
     advice = "serve the page over HTTP" if origin == "null" else "add it to --allowed-origins"
     assert caplog.text.count(f"{origin!r} was rejected; {advice}") == 1

@@ -55,7 +55,7 @@ async def trickling(raw: Raw, piece: bytes) -> None:
 async def test_slow_headers_of_a_second_request_time_out(hasty: Running) -> None:
     """The header timeout applies to every request of a connection."""
     async with hasty.raw() as raw:
-        assert (await raw.ask("GET", "/livez")).status == 200
+        assert (await raw.request("GET", "/livez")).status == 200
         raw.send(b"G")
         assert await refused(raw) == (408, {"field": "headers"})
 
@@ -70,7 +70,7 @@ async def test_a_slow_body_times_out(hasty: Running) -> None:
 async def test_idle_connection_is_closed(hasty: Running) -> None:
     """After an answer a connection may idle for a while, not for ever."""
     async with hasty.raw() as raw:
-        assert (await raw.ask("GET", "/livez")).status == 200
+        assert (await raw.request("GET", "/livez")).status == 200
         assert await raw.rest() == b""
 
 
@@ -78,7 +78,7 @@ async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None
     """A client that does not read its response is disconnected."""
     value = b"x" * 1_000_000
     for number in range(20):
-        await hasty.ask("PUT", f"/v1/kv/big/{number}", value)
+        await hasty.request("PUT", f"/v1/kv/big/{number}", value)
     async with hasty.raw() as raw:
         raw.writer.transport.pause_reading()  # type: ignore[attr-defined]
         raw.send(b"GET /v1/kv?prefix=big/ HTTP/1.1\r\nhost: localhost\r\n\r\n")
@@ -128,7 +128,7 @@ async def test_an_oversized_body_gets_413(member: Running, framing: bytes) -> No
 
 async def test_an_oversized_value_gets_etcds_error(member: Running) -> None:
     """A body that fits but results in an oversized request is rejected with etcd's message."""
-    answer = await member.ask("PUT", "/v1/kv/large", b"x" * 1_600_000)
+    answer = await member.request("PUT", "/v1/kv/large", b"x" * 1_600_000)
     assert (answer.status, answer.error["code"]) == (413, "request_too_large")
     assert answer.error["message"] == "etcdserver: request is too large"
 
@@ -166,7 +166,7 @@ async def test_malformed_requests_get_400(member: Running, name: str) -> None:
         raw.send(MALFORMED[name])
         status, _ = await refused(raw)
         assert status == 400
-    assert (await member.ask("GET", "/livez")).status == 200
+    assert (await member.request("GET", "/livez")).status == 200
 
 
 async def test_http_1_0_without_host(member: Running) -> None:
@@ -178,7 +178,7 @@ async def test_http_1_0_without_host(member: Running) -> None:
 
 async def test_other_upgrades_are_ignored(member: Running) -> None:
     """A request to upgrade to another protocol is served without the upgrade."""
-    answer = await member.ask(
+    answer = await member.request(
         "GET", "/livez", headers=[("connection", "upgrade"), ("upgrade", "h2c")]
     )
     assert answer.status == 200
@@ -205,7 +205,7 @@ async def test_other_upgrades_are_ignored(member: Running) -> None:
 async def test_host_must_be_known(member: Running, host: str, status: int) -> None:
     """The host must be an address or a known name; a foreign name that resolves here is
     rejected."""
-    answer = await member.ask("GET", "/v1/kv", headers=[("host", host)])
+    answer = await member.request("GET", "/v1/kv", headers=[("host", host)])
     assert answer.status == status
 
 
@@ -225,8 +225,8 @@ async def test_cross_origin_writes_are_rejected(
     member: Running, method: str, origin: str, status: int
 ) -> None:
     """A modifying request from a page of another origin is rejected."""
-    await member.ask("PUT", "/v1/kv/page", b"1")
-    answer = await member.ask(method, "/v1/kv/page", b"", [("origin", origin)])
+    await member.request("PUT", "/v1/kv/page", b"1")
+    answer = await member.request(method, "/v1/kv/page", b"", [("origin", origin)])
     assert answer.status == status
     if status == 403:
         assert answer.error["details"] == {"field": "origin"}
@@ -234,7 +234,7 @@ async def test_cross_origin_writes_are_rejected(
 
 async def test_no_response_allows_cross_origin_reads(member: Running) -> None:
     """No response allows another origin to read it."""
-    answer = await member.ask("GET", "/v1/kv/page", headers=[("origin", "http://evil.example")])
+    answer = await member.request("GET", "/v1/kv/page", headers=[("origin", "http://evil.example")])
     assert not [name for name in answer.headers if name.startswith("access-control")]
 
 
@@ -244,16 +244,16 @@ async def test_more_hosts_and_origins_can_be_allowed(tmp_path: Path) -> None:
         tmp_path, allowed_hosts=("db.example",), allowed_origins=("https://ui.example",)
     ) as named:
         headers = [("host", "db.example:2379"), ("origin", "https://ui.example")]
-        assert (await named.ask("PUT", "/v1/kv/a", b"1", headers)).status == 200
+        assert (await named.request("PUT", "/v1/kv/a", b"1", headers)).status == 200
 
 
 async def test_the_advertised_url_is_an_allowed_origin(tmp_path: Path) -> None:
     """A page at a member's advertised URL may use the member, even if a proxy terminates TLS."""
     async with running(tmp_path, advertise_client_urls=("https://db.example:443",)) as behind:
         headers = [("host", "db.example"), ("origin", "https://db.example")]
-        assert (await behind.ask("PUT", "/v1/kv/a", b"1", headers)).status == 200
+        assert (await behind.request("PUT", "/v1/kv/a", b"1", headers)).status == 200
         headers = [("host", "db.example"), ("origin", "https://db.example:444")]
-        assert (await behind.ask("PUT", "/v1/kv/a", b"1", headers)).status == 403
+        assert (await behind.request("PUT", "/v1/kv/a", b"1", headers)).status == 403
 
 
 async def test_a_wildcard_allows_only_subdomains(tmp_path: Path) -> None:
@@ -266,7 +266,7 @@ async def test_a_wildcard_allows_only_subdomains(tmp_path: Path) -> None:
             "db.example": 403,
             "evildb.example": 403,
         }.items():
-            answer = await named.ask("GET", "/v1/kv", headers=[("host", host)])
+            answer = await named.request("GET", "/v1/kv", headers=[("host", host)])
             assert answer.status == status, host
 
 
@@ -275,14 +275,14 @@ async def test_probes_accept_any_host_name(member: Running) -> None:
     in their error."""
     headers = [("host", "coordinator.default.svc:2379")]
     for path in ("/health", "/livez", "/metrics", "/readyz?verbose", "/version"):
-        assert (await member.ask("GET", path, headers=headers)).status == 200, path
+        assert (await member.request("GET", path, headers=headers)).status == 200, path
     for method, path in (
         ("GET", "/v1/kv?prefix="),
         ("GET", "/"),
         ("GET", "/livez/../v1/kv"),
         ("POST", "/livez"),
     ):
-        refused = await member.ask(method, path, headers=headers)
+        refused = await member.request(method, path, headers=headers)
         assert refused.status == 403, path
         assert "--allowed-hosts" in refused.error["message"]
 
@@ -294,7 +294,7 @@ async def test_connections_beyond_the_cap_get_429(tmp_path: Path) -> None:
     """Connections beyond the cap get 429 until others close."""
     async with running(tmp_path, limits=few(connections=1, connections_reserve=1)) as narrow:
         async with narrow.raw() as first, narrow.raw():
-            assert (await first.ask("GET", "/livez")).status == 200
+            assert (await first.request("GET", "/livez")).status == 200
             async with narrow.raw() as third:
                 answer = await third.answer()
                 assert (answer.status, answer.error["details"]) == (429, {"limit": "connections"})
@@ -347,11 +347,13 @@ async def test_requests_during_shutdown_are_rejected_as_retryable(member: Runnin
     """While a member stops, requests are refused as retryable."""
     member.node.refusal = Stopping("the member is shutting down")
     try:
-        answer = await member.ask("PUT", "/v1/kv/late", b"1")
+        answer = await member.request("PUT", "/v1/kv/late", b"1")
         assert (answer.status, answer.error["code"]) == (503, "stopping")
         assert answer.error["retryable"] is True
         assert answer.headers["retry-after"] == "1"
-        assert (await member.ask("GET", "/readyz")).status == 503
-        assert msgspec.json.decode((await member.ask("GET", "/health")).body)["health"] == "false"
+        assert (await member.request("GET", "/readyz")).status == 503
+        assert (
+            msgspec.json.decode((await member.request("GET", "/health")).body)["health"] == "false"
+        )
     finally:
         member.node.refusal = None

@@ -44,7 +44,7 @@ async def test_a_request_of_a_reset_connection_is_not_served(tmp_path: Path) -> 
             one.sendall(_init())
             one.close()
         for _ in range(3):
-            assert (await member.ask("GET", "/v1/kv/a")).status == 404
+            assert (await member.request("GET", "/v1/kv/a")).status == 404
         assert member.serving.dispatcher.served["auth.init"] == 0
         assert not member.node.machine.auth.enabled
         await until(lambda: not member.serving.connection_slots.connections)

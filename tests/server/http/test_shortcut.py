@@ -41,7 +41,7 @@ Headers = Sequence[tuple[str, str]]
 
 async def register(member: Running | Guarded, service: str, instance: str, **fields: Any) -> None:
     body = PERMANENT | {"instance": instance, "address": "10.0.0.5", "port": 80} | fields
-    answer = await member.ask("POST", f"/v1/services/{service}/instances", body)
+    answer = await member.request("POST", f"/v1/services/{service}/instances", body)
     assert answer.status == 200, answer.body
 
 
@@ -81,7 +81,7 @@ async def observed(member: Running, target: str, headers: Headers) -> tuple[Answ
     before, clients = counters(member), list[str]()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(member.serving.dispatcher.accounts, "count", clients.append)
-        answer = await member.ask("GET", target, headers=headers)
+        answer = await member.request("GET", target, headers=headers)
     counted = [after - earlier for after, earlier in zip(counters(member), before, strict=True)]
     varying = ("date", "coordinator-leaderless-ms")
     lines = [(name, name in varying or value) for name, value in answer.headers.items()]
@@ -159,7 +159,7 @@ async def test_other_methods_are_not_taken_for_a_read(open_member: Running) -> N
     """HEAD has the headers of GET, and a POST to a known URL registers."""
     target = "/v1/services/methods/instances"
     read = await compared(open_member, target)
-    head = await open_member.ask("HEAD", target)
+    head = await open_member.request("HEAD", target)
     assert (head.status, head.headers["etag"]) == (200, read.headers["etag"])
     await register(open_member, "methods", "a")
     assert len((await compared(open_member, target)).json["instances"]) == 1
@@ -199,10 +199,10 @@ async def test_an_answer_is_encoded_once_for_each_state_of_the_service(
         ("DELETE", f"{target}/b", b"", []),
     ]
     for count, (method, url, body, ports) in enumerate(changes, 1):
-        assert (await open_member.ask(method, url, body)).status == 200
-        first = await open_member.ask("GET", target)
+        assert (await open_member.request(method, url, body)).status == 200
+        first = await open_member.request("GET", target)
         assert [one["port"] for one in first.json["instances"]] == ports
-        await open_member.ask("PUT", "/v1/kv/unrelated", b"1")
+        await open_member.request("PUT", "/v1/kv/unrelated", b"1")
         second = await compared(open_member, target)
         assert second.json == first.json | {"revision": open_member.node.revision}
         assert second.headers["etag"] == first.headers["etag"]
@@ -215,7 +215,7 @@ async def test_a_read_is_freed_without_garbage_collection(open_member: Running) 
     gc.disable()
     try:
         before = sum(type(one) is list_reads.ListRead for one in gc.get_objects(0))
-        await open_member.ask("GET", ORDERS)
+        await open_member.request("GET", ORDERS)
         assert sum(type(one) is list_reads.ListRead for one in gc.get_objects(0)) <= before
     finally:
         gc.enable()
@@ -233,8 +233,8 @@ async def test_a_list_of_many_instances(tmp_path: Path) -> None:
         await asyncio.gather(*(call(change, Caller()) for change in changes))
         assert len((await compared(member, ORDERS)).json["instances"]) == count + 1
         assert member.app.state.list_cache.answers.size
-        await member.ask("DELETE", f"{ORDERS}/first")
-        first = await member.ask("GET", ORDERS)
+        await member.request("DELETE", f"{ORDERS}/first")
+        first = await member.request("GET", ORDERS)
         assert len(first.json["instances"]) == count
         assert (await compared(member, ORDERS)).body == first.body
 
@@ -316,7 +316,7 @@ async def test_every_request_is_authorized(secured: Guarded) -> None:
     for headers, names in ((root, ["orders", "secret"]), (reader, ["orders"])):
         listed = await compared(member, "/v1/services", headers)
         assert [one["service"] for one in listed.json["services"]] == names
-    assert (await secured.ask("DELETE", "/v1/users/reader/roles/reader")).status == 200
+    assert (await secured.request("DELETE", "/v1/users/reader/roles/reader")).status == 200
     assert (await compared(member, ORDERS, reader)).status == 403
 
 
@@ -328,15 +328,15 @@ async def test_reads_are_linearizable(tmp_path: Path, monkeypatch: pytest.Monkey
         leader, follower = cluster.members[cluster.leader()], cluster.members[name]
         for count in range(1, 6):
             await register(leader, "orders", f"i{count}")
-            answer = await follower.ask("GET", ORDERS)
+            answer = await follower.request("GET", ORDERS)
             assert len(answer.json["instances"]) == count
-        assert (await leader.ask("GET", ORDERS)).headers["etag"] == answer.headers["etag"]
+        assert (await leader.request("GET", ORDERS)).headers["etag"] == answer.headers["etag"]
         cluster.cut_off(name)
         await register(leader, "orders", "unseen")
-        assert (await follower.ask("GET", ORDERS)).status == 503
+        assert (await follower.request("GET", ORDERS)).status == 503
         await until(lambda: follower.node.cluster.leader_watch.leaderless_ms > 0)
         for query, status in (("", 503), ("?serializable=true", 200)):
-            answer = await follower.ask("GET", ORDERS + query)
+            answer = await follower.request("GET", ORDERS + query)
             assert answer.status == status
             assert "coordinator-leaderless-ms" in answer.headers
         await compared(follower, f"{ORDERS}?serializable=true")

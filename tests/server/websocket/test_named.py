@@ -63,7 +63,7 @@ async def test_results_are_those_of_http(member: Running, socket: NamedSocket) -
         await socket.call("kv.txn", {"success": puts})
     for end in ("long/1", "long0"):
         params = {"key": "long/", "range_end": end}
-        over_http = await member.ask("POST", "/v1/kv/range", params)
+        over_http = await member.request("POST", "/v1/kv/range", params)
         assert await socket.call("kv.range", params) == over_http.json
 
 
@@ -215,12 +215,12 @@ async def test_the_lock_of_the_manual(
 
 async def test_a_login_precedes_the_implicit_greeting(tmp_path: Path) -> None:
     """Requests are refused until the client logs in, and may then follow the login at once."""
-    async with guarded(tmp_path) as house, named_socket(house.member.port) as socket:
+    async with guarded(tmp_path) as auth_server, named_socket(auth_server.member.port) as socket:
         assert (await socket.ask("kv.put", {"key": "k"}))["error"]["code"] == "unauthenticated"
         await socket.call("auth.login", {"user": "root", "password": PASSWORD})
         await socket.call("kv.put", {"key": "k"})
-        async with named_socket(house.member.port) as other:
-            await other.send("auth.reauthenticate", {"token": house.root})
+        async with named_socket(auth_server.member.port) as other:
+            await other.send("auth.reauthenticate", {"token": auth_server.root})
             await other.call("kv.put", {"key": "k"})
 
 
@@ -248,10 +248,10 @@ async def test_limits_and_closing_notices(tmp_path: Path) -> None:
 
 async def test_a_login_keeps_the_connection_open(tmp_path: Path) -> None:
     """No greeting is due after it, whereas a failed login does not extend the time."""
-    async with guarded(tmp_path, limits=few(greeting_s=1.0)) as house:
-        port = house.member.port
+    async with guarded(tmp_path, limits=few(greeting_s=1.0)) as auth_server:
+        port = auth_server.member.port
         async with named_socket(port) as known, named_socket(port) as stranger:
-            await known.call("auth.reauthenticate", {"token": house.root})
+            await known.call("auth.reauthenticate", {"token": auth_server.root})
             await stranger.send("auth.reauthenticate", {"token": "wrong"})
             await stranger.inner.wait_closed()
             assert (await known.call("hello"))["client"]

@@ -46,7 +46,7 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def document(member: Running) -> Any:
-    return (await member.ask("GET", "/asyncapi.json")).json
+    return (await member.request("GET", "/asyncapi.json")).json
 
 
 @pytest.fixture

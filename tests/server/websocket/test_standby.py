@@ -40,7 +40,9 @@ async def test_a_standby_writes_nothing_and_has_no_slot_until_it_is_promoted(tmp
         assert (answer.client, answer.features) == (0, [STANDBY])
         await until(lambda: (slots.connections, len(slots.standbys)) == (0, 1))
         assert member.node.status().index == index
-        assert b"coordinator_standby_connections 1" in (await member.ask("GET", "/metrics")).body
+        assert (
+            b"coordinator_standby_connections 1" in (await member.request("GET", "/metrics")).body
+        )
         assert (await socket.greet()).client
         assert isinstance(await socket.call(Put(b"a", b"1"), PutResult), PutResult)
         await until(lambda: (slots.connections, len(slots.standbys)) == (1, 0))
@@ -72,29 +74,31 @@ async def test_a_standby_serves_no_request(tmp_path: Path):
 
 
 async def test_a_standby_needs_a_login_and_ends_with_its_user(tmp_path: Path):
-    async with guarded(tmp_path, limits=few(ping_s=0.1)) as house, AsyncExitStack() as stack:
-        await house.add_user("app")
-        assert (await ask_for_standby(stack, house.member))[1].code == "unauthenticated"
-        socket, answer = await ask_for_standby(stack, house.member, "app")
+    async with guarded(tmp_path, limits=few(ping_s=0.1)) as auth_server, AsyncExitStack() as stack:
+        await auth_server.add_user("app")
+        assert (await ask_for_standby(stack, auth_server.member))[1].code == "unauthenticated"
+        socket, answer = await ask_for_standby(stack, auth_server.member, "app")
         assert isinstance(answer, HelloResult)
-        assert (await house.ask("DELETE", "/v1/users/app")).status == 200
+        assert (await auth_server.request("DELETE", "/v1/users/app")).status == 200
         _, notice = await socket.closed()
         assert notice is not None
         assert notice.code == "permission_denied"
-        await until(lambda: not house.member.serving.connection_slots.standbys)
+        await until(lambda: not auth_server.member.serving.connection_slots.standbys)
 
 
 async def test_a_user_has_an_allowance_of_standbys_and_promotion_obeys_the_limit(tmp_path: Path):
     limits = few(connections_per_user=2)
-    async with guarded(tmp_path, limits=limits) as house, AsyncExitStack() as stack:
-        await house.add_user("app")
-        standby, _ = await ask_for_standby(stack, house.member, "app")
+    async with guarded(tmp_path, limits=limits) as auth_server, AsyncExitStack() as stack:
+        await auth_server.add_user("app")
+        standby, _ = await ask_for_standby(stack, auth_server.member, "app")
         async with AsyncExitStack() as second:
-            _, refusal = await ask_for_standby(second, house.member, "app")
+            _, refusal = await ask_for_standby(second, auth_server.member, "app")
             assert refusal.details["limit"] == "standbys_per_user"
-        await until(lambda: not house.member.serving.quotas.connections.count(("user", "app")))
+        await until(
+            lambda: not auth_server.member.serving.quotas.connections.count(("user", "app"))
+        )
         for _ in range(2):  # The standby does not use up the user's connections.
-            await stack.enter_async_context(house.socket("app"))
+            await stack.enter_async_context(auth_server.socket("app"))
         refusal = await standby.call(Hello())
         assert isinstance(refusal, Failure)
         assert refusal.details["limit"] == "connections_per_user"

@@ -314,7 +314,7 @@ async def test_answers_in_json_are_bounded(
             await browser.call(Put(b"bounded/%d" % number), PutResult)
         found = await browser.call(Range(b"bounded/", b"bounded0"), RangeResult)
         assert (len(found.kvs), found.more, found.count) == (3, True, 5)
-        listed = (await member.ask("GET", "/v1/kv?prefix=bounded/")).json
+        listed = (await member.request("GET", "/v1/kv?prefix=bounded/")).json
         assert (len(listed["kvs"]), listed["more"]) == (3, True)
 
 

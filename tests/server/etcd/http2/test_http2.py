@@ -57,7 +57,7 @@ async def works(grpc: Grpc) -> None:
 
 async def test_one_port_serves_http2_and_http1(member: Running) -> None:
     """A connection's first bytes distinguish HTTP/2 from HTTP/1.1, however they are split."""
-    assert (await member.ask("GET", "/health")).status == 200
+    assert (await member.request("GET", "/health")).status == 200
     async with connected(member.port, greets=False) as grpc:
         for byte in HTTP2_PREFACE:
             grpc.writer.write(bytes((byte,)))
@@ -322,11 +322,11 @@ async def test_a_body_must_be_exactly_one_message(grpc: Grpc, body: bytes, text:
 
 async def test_a_deadline_ends_a_call(grpc: Grpc) -> None:
     """A call that misses its client's deadline ends with DEADLINE_EXCEEDED."""
-    talk = grpc.talk(WATCH, ("grpc-timeout", "50m"))
-    talk.say(create_request={"key": b"late"})
-    assert (await talk.hear()).created
+    stream = grpc.stream(WATCH, ("grpc-timeout", "50m"))
+    stream.send(create_request={"key": b"late"})
+    assert (await stream.receive()).created
     with pytest.raises(Refused, match="4: context deadline exceeded"):
-        await talk.hear()
+        await stream.receive()
     answer = await grpc.ask(PUT, METHODS[PUT].request(key=b"k"), ("grpc-timeout", "5S"))
     assert answer.header.revision
 
@@ -346,11 +346,11 @@ async def test_status_messages_are_percent_encoded(grpc: Grpc) -> None:
 async def test_streams_have_a_limit(strict: Running) -> None:
     """One stream too many is refused, and may be tried again once another has ended."""
     async with connected(strict.port) as grpc:
-        talks = [grpc.talk(WATCH) for _ in range(3)]
+        streams = [grpc.stream(WATCH) for _ in range(3)]
         stream = grpc.open(PUT)
         with pytest.raises(Refused, match=f"reset: {H2Error.REFUSED_STREAM:d}"):
             [payload async for payload in grpc.payloads(stream)]
-        talks[0].reset()
+        streams[0].reset()
         await works(grpc)
 
 
@@ -404,7 +404,7 @@ async def test_empty_data_is_a_flood_too(grpc: Grpc) -> None:
 async def test_rapid_resets_are_stopped(grpc: Grpc) -> None:
     """A client that keeps opening and immediately resetting calls gets ENHANCE_YOUR_CALM."""
     for _ in range(RESET_BUDGET + 1):
-        grpc.talk(WATCH).reset()
+        grpc.stream(WATCH).reset()
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
 
@@ -471,19 +471,19 @@ async def test_a_slow_watcher_catches_up(member: Running) -> None:
     async with connected(member.port, greets=False) as slow, connected(member.port) as quick:
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
         slow.replenishes = False
-        talk = slow.talk(WATCH)
-        talk.say(create_request={"key": b"slow/", "range_end": b"slow0"})
-        assert (await talk.hear()).created
+        stream = slow.stream(WATCH)
+        stream.send(create_request={"key": b"slow/", "range_end": b"slow0"})
+        assert (await stream.receive()).created
         for number in range(60):
             await quick.call(PUT, key=b"slow/%02d" % number, value=b"x" * 20_000)
         lags = member.node.hub.lags()
         assert len(lags) == 1
         assert lags[0].behind > 20
         slow.writer.write(frames.window_update(0, 1 << 24))
-        slow.writer.write(frames.window_update(talk.stream, 1 << 24))
+        slow.writer.write(frames.window_update(stream.id, 1 << 24))
         answer: list[bytes] = []
         while len(answer) < 60:
-            answer += [event.kv.key for event in (await talk.hear()).events]
+            answer += [event.kv.key for event in (await stream.receive()).events]
         assert answer == [b"slow/%02d" % number for number in range(60)]
 
 
@@ -492,9 +492,9 @@ async def test_a_client_that_stalls_one_watch_stays_connected(hasty: Running) ->
     async with connected(hasty.port, greets=False) as slow, connected(hasty.port) as quick:
         slow.start({frames.INITIAL_WINDOW_SIZE: 1000})
         slow.replenishes = False
-        talk = slow.talk(WATCH)
-        talk.say(create_request={"key": b"busy"})
-        assert (await talk.hear()).created
+        stream = slow.stream(WATCH)
+        stream.send(create_request={"key": b"busy"})
+        assert (await stream.receive()).created
         for _ in range(20):
             await quick.call(PUT, key=b"busy", value=b"x" * 20_000)
         limits, pings = hasty.serving.limits, 0
@@ -527,11 +527,11 @@ async def test_a_reading_client_gets_responses_of_any_size(strict: Running) -> N
 
 async def test_long_client_streams_are_replenished(grpc: Grpc) -> None:
     """A stream may carry any number of messages: its window is filled up again and again."""
-    talk = grpc.talk(WATCH)
+    stream = grpc.stream(WATCH)
     key = b"k" * 100_000
     for number in range(1, 31):
-        talk.say(create_request={"key": key, "watch_id": number})
-        assert (await talk.hear()).watch_id == number
+        stream.send(create_request={"key": key, "watch_id": number})
+        assert (await stream.receive()).watch_id == number
 
 
 # ---------------------------------------------------------------- the end
@@ -542,12 +542,12 @@ async def test_stopping_ends_streams_and_answers_calls(tmp_path_factory) -> None
     async with running(tmp_path_factory.mktemp("stopping")) as member:
         async with connected(member.port) as grpc:
             await works(grpc)
-            talk = grpc.talk(WATCH)
-            talk.say(create_request={"key": b"k"})
-            assert (await talk.hear()).created
+            stream = grpc.stream(WATCH)
+            stream.send(create_request={"key": b"k"})
+            assert (await stream.receive()).created
             member.server.stop()
             with pytest.raises(Refused, match="14: etcdserver: server stopped"):
-                await talk.hear()
+                await stream.receive()
             assert await ended(grpc) is H2Error.NO_ERROR
 
 

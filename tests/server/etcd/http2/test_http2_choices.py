@@ -24,9 +24,9 @@ async def _unary(grpc: Grpc) -> None:
 
 
 async def _stream(grpc: Grpc) -> None:
-    talk = grpc.talk(WATCH)
-    talk.say(create_request={"key": b"k"})
-    assert (await talk.hear()).created
+    stream = grpc.stream(WATCH)
+    stream.send(create_request={"key": b"k"})
+    assert (await stream.receive()).created
 
 
 async def _refused_call(grpc: Grpc) -> None:
@@ -90,11 +90,11 @@ async def test_messages_may_be_compressed(grpc: Grpc) -> None:
     revision = (await grpc.answer(stream, PUT)).header.revision
     found = await grpc.call(RANGE, announced, key=b"packed")
     assert found.kvs[0].value == value
-    talk = grpc.talk(WATCH, announced)
+    watch = grpc.stream(WATCH, announced)
     create = {"key": b"packed", "start_revision": revision}
-    grpc.send(frames.DATA, 0, talk.stream, _packed(METHODS[WATCH].request(create_request=create)))
-    assert (await talk.hear()).created
-    assert (await talk.hear()).events[0].kv.value == value
+    grpc.send(frames.DATA, 0, watch.id, _packed(METHODS[WATCH].request(create_request=create)))
+    assert (await watch.receive()).created
+    assert (await watch.receive()).events[0].kv.value == value
 
 
 @pytest.mark.parametrize(
