@@ -132,7 +132,7 @@ def test_an_agent_reports_another_with_its_node_name(member, tmp_path):
 @pytest.mark.own_authentication
 async def test_the_role_in_the_manual_is_enough(member, tmp_path, monkeypatch):
     page = (Path(__file__).parents[2] / "docs/howto/agent.md").read_text()
-    paragraph = page.partition("The agent's role needs")[2].partition("\n\n")[0]
+    paragraph = next(text for text in page.split("\n\n") if "`session:open`" in text)
     member.start()
     async with Client(member.url) as client:
         await client.auth.add_role("agent")

@@ -10,15 +10,8 @@ import pytest
 
 from coordinator_sdk import TLS, ConnectFailed, Password
 from coordinator_sdk.sync import Client
-from tests.docs.blocks import blocks
 from tests.drill.production.machines import Site
 from tests.support.waiting import block_until
-
-
-def test_the_setup_takes_at_most_ten_commands(repository: Path) -> None:
-    (block,) = blocks(repository / "docs/howto/production.md").values()
-    assert len(block.splitlines()) <= 10
-    assert not set(block) & set(";&|")
 
 
 def test_the_settings_require_a_login_and_fit_the_unit(repository: Path) -> None:

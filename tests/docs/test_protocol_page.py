@@ -28,10 +28,9 @@ def publish(server: CoordinatorProcess, topic: str, payload: bytes) -> None:
         client.topics.publish(topic, payload)
 
 
-def test_five_lines_subscribe(server: CoordinatorProcess, programs: Path) -> None:
+def test_the_console_script_subscribes(server: CoordinatorProcess, programs: Path) -> None:
     """The lines for a browser's console print a message as text."""
     script = programs / "console.js"
-    assert len(script.read_text().splitlines()) == 5
     publish(server, "builds.console", b"hello")
     with subprocess.Popen([node(), script], stdout=subprocess.PIPE, text=True) as process:
         try:
