@@ -12,7 +12,7 @@ from coordinator.state.keyspace import history
 from coordinator.state.machine import requests
 from coordinator.storage import engine, state, write_behind
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference" / "storage.md"
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "storage.md"
 ROW = re.compile(r"^\| (.+?) \| (\d+) MiB \|$", re.MULTILINE)
 
 

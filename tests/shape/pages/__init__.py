@@ -1,0 +1,1 @@
+"""The names and figures in the manual match the code."""
