@@ -3,7 +3,6 @@
 import gc
 import os
 import random
-import re
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
 from typing import Any
@@ -40,16 +39,6 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 
 FIRST = {"contract": -2.0, "simulation": -1.0}
 """Folders whose tests come before all others."""
-NIGHTLY_VARIANTS = re.compile(
-    r"test_install_from_the_repository\[(pipx|uv)\]"
-    r"|test_the_client_alone_is_small\[git\]"
-    r"|test_the_release_runs_on_every_supported_python\[3\.1[123]\]"
-    r"|test_install_from_a_source_archive|test_a_watch_sees_its_history_once_and_in_order\[250\]"
-    r"|test_replicas_of_two_releases_share_a_log\[\w+-5\]"
-    r"|test_a_later_command_waits_for_the_last_upgrade\[format[2345]\]"
-    r"|(releases/test_programs\.py::\w+|test_a_rolling_upgrade_loses_nothing)\[format[2345]\]"
-)
-"""Expensive repetitions of tests that CI runs with another installer, Python, release or size."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -108,9 +97,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         name = item.nodeid
         if name.startswith(production.TESTS) and not name.startswith(production.PLAIN_TESTS):
             item.add_marker(pytest.mark.production)
-        if NIGHTLY_VARIANTS.search(name):
-            item.add_marker(pytest.mark.nightly)
-            item.add_marker(pytest.mark.variant)
     waiting = {item.path for item in items if item.get_closest_marker("process")}
     places = {item.path: 0.0 for item in items}
     for waits in (True, False):

@@ -15,6 +15,7 @@ from coordinator_sdk.testing import free_port
 from tests.deploy.installed import copy_checkout, run, serving
 from tests.docs.blocks import blocks
 from tests.shape.source import ROOT
+from tests.support.marks import VARIANT
 from tools.hatch_build import SKIP_DASHBOARD
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
@@ -85,7 +86,9 @@ def check(programs: Path, folder: Path) -> None:
         run(programs / "coordctl", "--endpoints", url, "put", "greeting", "hello", cwd=folder)
 
 
-@pytest.mark.parametrize("tool", WAYS)
+@pytest.mark.parametrize(
+    "tool", [pytest.param(tool, marks=() if tool == "pip" else VARIANT) for tool in WAYS]
+)
 def test_install_from_the_repository(
     tool: str, address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -122,6 +125,8 @@ def test_a_dashboard_that_cannot_be_built_fails_the_install(
         assert not [name for name in archive.namelist() if "/_dashboards/web/" in name]
 
 
+@pytest.mark.nightly
+@pytest.mark.variant
 def test_install_from_a_source_archive(tmp_path: Path) -> None:
     """A source archive has the dashboard, and the wheel that pip makes of it needs nothing else."""
     command = (sys.executable, "-m", "build", "--no-isolation", "--sdist", "--outdir", tmp_path)
@@ -130,7 +135,7 @@ def test_install_from_a_source_archive(tmp_path: Path) -> None:
     check(in_venv(tmp_path, ["pip", "install", str(archive)]), tmp_path)
 
 
-@pytest.mark.parametrize("source", ["checkout", "git"])
+@pytest.mark.parametrize("source", ["checkout", pytest.param("git", marks=VARIANT)])
 def test_the_client_alone_is_small(source: str, address: str, tmp_path: Path) -> None:
     """The README's command for the client installs it with two more packages, and no server."""
     page = (ROOT / "README.md").read_text(encoding="utf-8")

@@ -12,6 +12,7 @@ from tests.deploy import pythons
 from tests.deploy.installed import copy_checkout, run, serving
 from tests.deploy.quick_start import QUICK_START
 from tests.shape.source import ROOT
+from tests.support.marks import VARIANT
 from tools.hatch_build import BUILDER, SKIP_DASHBOARD
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -28,6 +29,7 @@ TESTS = (
 HYPOTHESIS = "ignore:It looks like `register_random` was passed an object"
 """What hypothesis says on Python 3.14, by mistake, of its own."""
 TOOLS = ("pytest", "pytest-asyncio", "pytest-timeout", "hypothesis", "httpx")
+*OLDER, NEWEST = pythons.versions()
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +62,9 @@ def locked(name: str) -> str:
     return found[0]
 
 
-@pytest.mark.parametrize("version", pythons.versions())
+@pytest.mark.parametrize(
+    "version", [*(pytest.param(older, marks=VARIANT) for older in OLDER), NEWEST]
+)
 def test_the_release_runs_on_every_supported_python(
     version: str, wheels: list[Path], tmp_path: Path
 ) -> None:

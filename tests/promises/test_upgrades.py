@@ -12,7 +12,7 @@ from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.testing import ClusterProcess
-from tests.releases.released import FORMATS, Release, today, unpack
+from tests.releases.released import FORMATS, Release, some_releases_nightly, today, unpack
 from tests.releases.stored import check, contents, fill, open_backup, open_directory
 from tests.releases.upgrade import upgrade_under_load
 from tests.replica.raw import raw_of
@@ -53,6 +53,7 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 @pytest.mark.process
 @pytest.mark.timeout(300)
 @pytest.mark.guarantee("rolling-upgrades")
+@some_releases_nightly
 async def test_a_rolling_upgrade_loses_nothing(release: Release, tmp_path: Path):
     """Three members are upgraded one after the other under load, each kind leading in turn: no call
     fails, nothing is lost or doubled, no session ends."""

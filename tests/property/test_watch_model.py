@@ -25,6 +25,7 @@ from coordinator_sdk.protocol.kv import (
 )
 from tests.state.keyspace.support import Stored
 from tests.state.keyspace.walk import step, walk, walks
+from tests.support.marks import VARIANT
 
 KEYS = [b"a", b"ab", b"abc", b"b", b"\xff"]
 SPANS = [
@@ -391,7 +392,7 @@ def small_portions(monkeypatch) -> None:
     monkeypatch.setattr(catchup, "PASS_WATCHERS_MAX", 3)
 
 
-@pytest.mark.parametrize("examples", [50, pytest.param(250, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("examples", [50, pytest.param(250, marks=[pytest.mark.slow, *VARIANT])])
 def test_a_watch_sees_its_history_once_and_in_order(small_portions, examples: int) -> None:
     """A watch sees every event of its span once, in order, or is notified of what it missed."""
 

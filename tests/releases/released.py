@@ -12,6 +12,7 @@ import pytest
 
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.support.marks import VARIANT
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -25,6 +26,14 @@ FORMATS = {
     7: "21c8e05c5ea37729579cce2d565013d9aab515be",
 }
 """For each cluster format, a commit that supports no later format."""
+
+some_releases_nightly = pytest.mark.parametrize(
+    "release",
+    [pytest.param(format, marks=VARIANT if 2 <= format <= 5 else ()) for format in FORMATS],
+    indirect=True,
+    ids="format{}".format,
+)
+"""Marks an expensive test, which CI runs only with the oldest release and the latest ones."""
 
 
 @dataclass(frozen=True)

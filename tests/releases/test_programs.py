@@ -13,9 +13,14 @@ from tests.releases.answers import ask, commands, missing, parsed, steps
 from tests.releases.described import demands, metrics, routes
 from tests.releases.etcd_calls import call_all, register
 from tests.releases.frames import converse, known_part
-from tests.releases.released import Release, run
+from tests.releases.released import Release, run, some_releases_nightly
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.slow,
+    pytest.mark.timeout(300),
+    some_releases_nightly,
+]
 
 PROGRAM = str(Path(__file__).with_name("program.py"))
 RUN_COMMANDS = str(Path(__file__).with_name("commands.py"))

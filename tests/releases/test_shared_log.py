@@ -12,11 +12,14 @@ from tests.releases.answers import ask
 from tests.releases.engines import Engine, etcd, postgres
 from tests.releases.released import FORMATS, today, unpack
 from tests.releases.stored import check, contents, fill
+from tests.support.marks import VARIANT
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
 
-@pytest.mark.parametrize("format", [format for format in FORMATS if format >= 5])
+@pytest.mark.parametrize(
+    "format", [pytest.param(5, marks=VARIANT), *(format for format in FORMATS if format > 5)]
+)
 @pytest.mark.parametrize("engine", [postgres, etcd])
 async def test_replicas_of_two_releases_share_a_log(
     engine: Engine, format: int, repository: Path, tmp_path: Path

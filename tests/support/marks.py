@@ -1,0 +1,6 @@
+"""Markers for single cases of a parametrized test; tests/README.md explains them."""
+
+import pytest
+
+VARIANT = (pytest.mark.nightly, pytest.mark.variant)
+"""For an expensive case that CI covers with another installer, Python, release or size."""
