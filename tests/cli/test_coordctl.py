@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -23,13 +22,6 @@ from tests.support.waiting import block_until
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 PYTHON = [sys.executable, "-c"]
-
-
-@pytest.fixture
-def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
-    client = Ctl(f"127.0.0.1:{server.port}")
-    yield client
-    client.end()
 
 
 # ---------------------------------------------------------------- keys

@@ -3,7 +3,6 @@
 import json
 import re
 import urllib.request
-from collections.abc import Iterator
 
 import pytest
 
@@ -14,13 +13,6 @@ from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
-
-
-@pytest.fixture
-def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
-    client = Ctl(f"127.0.0.1:{server.port}")
-    yield client
-    client.end()
 
 
 def test_a_token_is_created_and_its_status_shown(ctl: Ctl, server: CoordinatorProcess) -> None:

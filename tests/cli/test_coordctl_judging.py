@@ -18,7 +18,7 @@ from coordinator.node.membership.resolver import Srv
 from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
 from coordinator_sdk.protocol.maintenance import Alarm
 from coordinator_sdk.protocol.monitoring import ClusterFinding
-from tests.sdk.certificates import Authority
+from tests.support.certificates import Authority
 
 NOW = 2_000_000_000.0
 
@@ -59,7 +59,7 @@ async def test_metrics_are_read_over_tls(tmp_path: Path) -> None:
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.handle_request, daemon=True).start()
         url = f"https://127.0.0.1:{server.server_port}"
-        words = ["doctor", "--endpoints", url, "--cacert", str(authority.ca)]
+        words = ["doctor", "--endpoints", url, "--cacert", authority.file]
         context = context_of(build_parser().parse_known_args(words)[0])
         metrics = await metrics_of(context, url)
     assert metrics == [("coordinator_tls_expiry_timestamp_seconds", 'port="client"', 5.0)]

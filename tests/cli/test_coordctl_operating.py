@@ -5,23 +5,14 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 
 import pytest
 
 from coordinator_sdk.sync import Client
-from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl, environment
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
-
-
-@pytest.fixture
-def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
-    client = Ctl(f"127.0.0.1:{server.port}")
-    yield client
-    client.end()
 
 
 def as_etcdctl(ctl: Ctl, *args: str) -> subprocess.CompletedProcess[str]:

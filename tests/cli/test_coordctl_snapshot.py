@@ -35,13 +35,6 @@ def server() -> Iterator[CoordinatorProcess]:
 
 
 @pytest.fixture
-def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
-    client = Ctl(f"127.0.0.1:{server.port}")
-    yield client
-    client.end()
-
-
-@pytest.fixture
 def backup(ctl: Ctl, tmp_path: Path) -> Path:
     path = tmp_path / "backup.db"
     ctl.ok("snapshot", "save", str(path))

@@ -17,7 +17,7 @@ from coordinator.cli.cluster import drain
 from coordinator_sdk import AnswerTimeout, Password
 from coordinator_sdk.protocol.sessions import SessionInfo
 from coordinator_sdk.sync import Client, Leadership, Lock
-from coordinator_sdk.testing import running
+from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
@@ -27,16 +27,8 @@ Hosts = Callable[[str], Client]
 
 
 @pytest.fixture(scope="module")
-def url() -> Iterator[str]:
-    with running() as process:
-        yield process.url
-
-
-@pytest.fixture
-def ctl(url: str) -> Iterator[Ctl]:
-    client = Ctl(url.removeprefix("http://"))
-    yield client
-    client.end()
+def url(server: CoordinatorProcess) -> str:
+    return server.url
 
 
 @pytest.fixture

@@ -7,15 +7,9 @@ import subprocess
 
 import pytest
 
-from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl, environment
 
 pytestmark = pytest.mark.process
-
-
-@pytest.fixture
-def ctl(server: CoordinatorProcess) -> Ctl:
-    return Ctl(server.url)
 
 
 def test_a_team_is_added_shown_and_removed(ctl: Ctl) -> None:

@@ -7,7 +7,6 @@ import signal
 import socket
 import sys
 import urllib.request
-from collections.abc import Iterator
 from inspect import signature
 from pathlib import Path
 
@@ -34,13 +33,6 @@ address = ("127.0.0.1", int(sys.argv[1]))
 server = http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler)
 server.serve_forever()
 """
-
-
-@pytest.fixture
-def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
-    client = Ctl(server.url.removeprefix("http://"))
-    yield client
-    client.end()
 
 
 def test_a_server_is_drained_before_it_gets_the_signal(

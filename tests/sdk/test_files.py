@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives import serialization
 from coordinator_sdk import TLS, Client, InvalidRequest
 from coordinator_sdk.files import ends_line, lines_of, read_secret, text_of
 from coordinator_sdk.trust import dialling_context
-from tests.sdk.certificates import Authority
 from tests.sdk.server import fake_server
+from tests.support.certificates import Authority
 
 SAVED: dict[str, Callable[[str], bytes]] = {
     "plain": str.encode,
@@ -73,13 +73,13 @@ async def test_pem_is_read_however_it_was_saved(
 ) -> None:
     """Certificates and keys work as Windows saves them, and as they are pasted out of YAML."""
     authority = Authority(tmp_path)
-    context = authority.context("localhost", asks=True)
-    files = (authority.ca, *authority.issue("client"))
-    for file in files:
+    context = authority.context("localhost", verifies_clients=True)
+    ca, cert, key = map(Path, (authority.file, *authority.issue("client")))
+    for file in (ca, cert, key):
         file.write_bytes(save(file.read_text()))
     async with fake_server(context=context) as server:
         url = f"https://localhost:{server.port}"
-        async with Client(url, tls=TLS(*files)) as client:
+        async with Client(url, tls=TLS(ca, cert, key)) as client:
             await client.kv.put("a")
 
 
@@ -97,7 +97,7 @@ async def test_a_ca_without_key_usage_is_trusted_on_every_python(
     monkeypatch.setattr(ssl, "create_default_context", of_3_13)
     authority = Authority(tmp_path)
     async with fake_server(context=authority.context("localhost")) as server:
-        async with Client(f"https://localhost:{server.port}", tls=TLS(ca=authority.ca)) as client:
+        async with Client(f"https://localhost:{server.port}", tls=TLS(ca=authority.file)) as client:
             await client.kv.put("a")
     assert not dialling_context().verify_flags & ssl.VERIFY_X509_STRICT
 
@@ -105,7 +105,7 @@ async def test_a_ca_without_key_usage_is_trusted_on_every_python(
 async def test_an_encrypted_key_is_reported(tmp_path: Path) -> None:
     """A password-protected private key is reported as such, by its own name."""
     authority = Authority(tmp_path)
-    cert, key = authority.issue("client")
+    cert, key = map(Path, authority.issue("client"))
     lock = serialization.BestAvailableEncryption(b"planted")
     found = serialization.load_pem_private_key(key.read_bytes(), None)
     form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.engines.etcd.settings import EtcdSettings
-from tests.sdk.certificates import Authority
+from tests.support.certificates import Authority
 
 GOOD = EtcdSettings(("http://127.0.0.1:2379",), "/coordinator/")
 
@@ -36,7 +36,7 @@ def test_every_problem_names_flag_and_rule(change: dict[str, object], problem: s
 def test_certificate_files_are_validated(tmp_path: Path):
     """A file that is missing, lacks its counterpart or is not a certificate is reported with its
     flag."""
-    cert, key = (str(file) for file in Authority(tmp_path).issue("replica"))
+    cert, key = Authority(tmp_path).issue("replica")
     good = dataclasses.replace(
         GOOD, endpoints=("https://db:2379",), ca_file=cert, cert_file=cert, key_file=key
     )

@@ -15,8 +15,8 @@ from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
 from tests.engines.shared_core.batches import insist
-from tests.sdk.certificates import Authority
 from tests.server.etcd.client import connected
+from tests.support.certificates import Authority
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 
@@ -32,10 +32,10 @@ class Files:
 
     def renew(self, authority: Authority) -> None:
         """Replace all of them by those of an authority."""
-        shutil.copy(authority.ca, self.ca)
+        shutil.copy(authority.file, self.ca)
         for made, place in zip(authority.issue("replica"), (self.cert, self.key), strict=True):
             shutil.copy(made, place)
-        server = authority.issue("etcd", "127.0.0.1")
+        server = authority.issue("etcd")
         for made, place in zip(server, (self.server_cert, self.server_key), strict=True):
             shutil.copy(made, place)
 
@@ -78,7 +78,7 @@ async def test_mutual_tls_needs_the_authority_and_a_certificate(
         await log.close()
         other = Authority(tmp_path / "other")
         for wrong, reason in (
-            (replace(settings, ca_file=str(other.ca)), "its certificate is not trusted"),
+            (replace(settings, ca_file=other.file), "its certificate is not trusted"),
             (replace(settings, cert_file="", key_file=""), "TLS failed: .*certificate"),
         ):
             log = EtcdLog(wrong)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import datetime
 import random
 import re
 import ssl
@@ -13,10 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
 
 from coordinator_sdk import (
     TLS,
@@ -41,6 +36,7 @@ from tests.sdk.model import Cluster
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
 from tests.support import production
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 
@@ -528,40 +524,12 @@ def test_tls_files_are_read(tmp_path: Any) -> None:
     assert TLS(verify=False).context().verify_mode == ssl.CERT_NONE
 
 
-def certificate(folder: Path) -> tuple[Path, Path]:
-    """Write a certificate for localhost that signs itself, and its key."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
-    day = datetime.timedelta(days=1)
-    now = datetime.datetime.now(datetime.UTC)
-    made = (
-        x509.CertificateBuilder()
-        .subject_name(name)
-        .issuer_name(name)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - day)
-        .not_valid_after(now + day)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), critical=False)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .sign(key, hashes.SHA256())
-    )
-    pem = serialization.Encoding.PEM
-    (folder / "cert.pem").write_bytes(made.public_bytes(pem))
-    (folder / "key.pem").write_bytes(
-        key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
-    return folder / "cert.pem", folder / "key.pem"
-
-
 async def test_https_endpoints_speak_tls(tmp_path: Path) -> None:
     """An https endpoint is reached over TLS, and only if its certificate is trusted."""
-    cert, key = certificate(tmp_path)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(cert, key)
-    async with fake_server(context=context) as server:
+    authority = Authority(tmp_path)
+    async with fake_server(context=authority.context("localhost")) as server:
         url = f"https://localhost:{server.port}"
-        async with Client(url, tls=TLS(ca=cert), retry=FAST) as client:
+        async with Client(url, tls=TLS(ca=authority.file), retry=FAST) as client:
             assert (await client.kv.put("a", b"x" * 100_000)).revision == 2
             server.drop()
             found = await client.kv.get("a")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import ssl
 from pathlib import Path
 from typing import Any
@@ -13,9 +14,9 @@ import pytest
 from coordinator_sdk import TLS, Client, ConnectFailed, InvalidRequest
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._connection.tls import Trust, explain_tls_error
-from tests.sdk.certificates import Authority
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
+from tests.support.certificates import Authority
 from tests.support.waiting import until
 
 SECURE = parse_endpoint("https://localhost:1")
@@ -42,13 +43,13 @@ async def fails(url: str, tls: TLS | None) -> str:
 
 async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
     """Trust depends on the CA and on the name: the endpoint's host, or server_name if given."""
-    trusted = TLS(ca=authority.ca)
+    trusted = TLS(ca=authority.file)
     async with fake_server(context=authority.context("localhost", "db1")) as server:
         await works(server, "localhost", trusted)
-        await works(server, "127.0.0.1", TLS(ca=authority.ca, server_name="db1"))
+        await works(server, "127.0.0.1", TLS(ca=authority.file, server_name="db1"))
         url = f"https://127.0.0.1:{server.port}"
         assert "for another name" in await fails(url, trusted)
-        stranger = TLS(ca=Authority(authority.folder / "other", "other").ca)
+        stranger = TLS(ca=Authority(authority.folder / "other", "other").file)
         assert "whose issuer this client does not trust" in await fails(url, stranger)
         assert "whose issuer this client does not trust" in await fails(url, None)
         await works(server, "127.0.0.1", TLS(verify=False))
@@ -57,7 +58,7 @@ async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
 async def test_an_expired_certificate_is_named(authority: Authority) -> None:
     """An expired certificate is distinguished from an untrusted one."""
     async with fake_server(context=authority.context("localhost", days=-1)) as server:
-        explanation = await fails(f"https://localhost:{server.port}", TLS(ca=authority.ca))
+        explanation = await fails(f"https://localhost:{server.port}", TLS(ca=authority.file))
         assert explanation.endswith("presents a certificate that has expired")
 
 
@@ -71,7 +72,7 @@ async def test_an_untrusted_endpoint_is_reported_once(
         fake_server(context=authority.context("localhost")) as server,
     ):
         urls = [f"https://localhost:{one.port}" for one in (expired, server)]
-        async with Client(*urls, tls=TLS(ca=authority.ca), retry=FAST, spread="none") as client:
+        async with Client(*urls, tls=TLS(ca=authority.file), retry=FAST, spread="none") as client:
             for _ in range(3):
                 server.drop()
                 await until(lambda: not client.connected)
@@ -83,10 +84,10 @@ async def test_an_untrusted_endpoint_is_reported_once(
 async def test_a_server_may_require_a_client_certificate(authority: Authority) -> None:
     """A client presents its certificate when asked; without one the error says so."""
     cert, key = authority.issue("client")
-    async with fake_server(context=authority.context("localhost", asks=True)) as server:
-        await works(server, "localhost", TLS(ca=authority.ca, cert=cert, key=key))
+    async with fake_server(context=authority.context("localhost", verifies_clients=True)) as server:
+        await works(server, "localhost", TLS(ca=authority.file, cert=cert, key=key))
         url = f"https://localhost:{server.port}"
-        tls = TLS(ca=authority.ca)
+        tls = TLS(ca=authority.file)
         await refusal("a client certificate, tls=TLS(cert=", url, tls=tls)
 
 
@@ -124,7 +125,7 @@ async def test_plain_text_to_tls_is_explained(authority: Authority) -> None:
 async def test_a_file_that_is_missing_is_named(authority: Authority, missing: str) -> None:
     """A file that cannot be read fails connect() by name."""
     cert, key = authority.issue("client")
-    files: dict[str, Any] = {"ca": authority.ca, "cert": cert, "key": key}
+    files: dict[str, Any] = {"ca": authority.file, "cert": cert, "key": key}
     files[missing] = authority.folder / "none"
     with pytest.raises(InvalidRequest, match="none' cannot be read: No such file") as caught:
         await Client("https://localhost:1", tls=TLS(**files)).connect()
@@ -135,7 +136,7 @@ async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
     """A file with the wrong contents fails connect() by name, without a terminal prompt."""
     cert, key = authority.issue("client")
     _, other_key = authority.issue("other")
-    for path in (cert, key, other_key, authority.ca):
+    for path in (cert, key, other_key, authority.file):
         os.utime(path, (1, 1))
     for tls, text in (
         (TLS(ca=key), "tls.ca: .* contains no PEM certificate"),
@@ -150,16 +151,16 @@ async def test_renewed_files_are_read_at_the_next_connection(authority: Authorit
     """A running client keeps working after its certificate and the CA have been replaced."""
     cert, key = authority.issue("client")
     ca = authority.folder / "trusted.pem"
-    ca.write_bytes(authority.ca.read_bytes())
+    shutil.copy(authority.file, ca)
     later = Authority(authority.folder / "later", "later")
     tls = TLS(ca=ca, cert=cert, key=key)
-    async with fake_server(context=authority.context("localhost", asks=True)) as server:
+    async with fake_server(context=authority.context("localhost", verifies_clients=True)) as server:
         async with Client(f"https://localhost:{server.port}", tls=tls, retry=FAST) as client:
             await client.kv.put("a")
-            context = later.context("localhost", asks=True)
+            context = later.context("localhost", verifies_clients=True)
             async with fake_server(server.cluster, context=context) as renewed:
                 for target, source in zip(
-                    (ca, cert, key), (later.ca, *later.issue("client")), strict=True
+                    (ca, cert, key), (later.file, *later.issue("client")), strict=True
                 ):
                     os.replace(source, target)
                 client._link._rotation.learn([f"https://localhost:{renewed.port}"])
@@ -173,8 +174,8 @@ async def test_a_client_may_start_during_a_certificate_renewal(authority: Author
     cert, key = authority.issue("client")
     new_cert, new_key = authority.issue("later")
     os.replace(new_cert, cert)
-    async with fake_server(context=authority.context("localhost", asks=True)) as server:
-        tls = TLS(ca=authority.ca, cert=cert, key=key)
+    async with fake_server(context=authority.context("localhost", verifies_clients=True)) as server:
+        tls = TLS(ca=authority.file, cert=cert, key=key)
         client = Client(f"https://localhost:{server.port}", tls=tls, retry=FAST)
         connecting = asyncio.ensure_future(client.connect())
         while client._link.conversation.last_error is None:  # noqa: ASYNC110 - nobody tells us
@@ -190,9 +191,9 @@ def test_files_may_change_while_they_are_read(
 ) -> None:
     """A certificate that is replaced between the check of its age and the read is tried again."""
     cert, key = authority.issue("client")
-    for path in (authority.ca, cert, key):
+    for path in (authority.file, cert, key):
         os.utime(path, (1, 1))
-    trust, make = Trust(TLS(ca=authority.ca, cert=cert, key=key)), Trust._make_context
+    trust, make = Trust(TLS(ca=authority.file, cert=cert, key=key)), Trust._make_context
 
     def replaced_first(trust: Trust) -> ssl.SSLContext:
         os.replace(authority.issue("later")[0], cert)
@@ -206,7 +207,7 @@ def test_files_may_change_while_they_are_read(
 def test_the_context_is_made_once(authority: Authority) -> None:
     """As long as no file changes there is one context; a broken file does not replace it."""
     cert, key = authority.issue("client")
-    trust = Trust(TLS(ca=authority.ca, cert=cert, key=key))
+    trust = Trust(TLS(ca=authority.file, cert=cert, key=key))
     assert trust.context(parse_endpoint("http://localhost:1")) is None
     first = trust.context(SECURE)
     assert trust.context(SECURE) is first
@@ -215,7 +216,7 @@ def test_the_context_is_made_once(authority: Authority) -> None:
     os.replace(authority.folder / "another.key", key)
     second = trust.context(SECURE)
     assert second is not first
-    key.unlink()
+    Path(key).unlink()
     assert trust.context(SECURE) is second
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from coordinator_sdk import TLS, AcquireTimeout, Client, GuardFailed, InvalidRequest, ops, sync
 from coordinator_sdk.testing import free_port, running
-from tests.sdk.certificates import Authority
+from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.process
 
@@ -23,12 +23,12 @@ Secured = tuple[str, TLS]
 def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
     """Run a server with an https endpoint; give that endpoint, and the settings that trust it."""
     authority = Authority(tmp_path_factory.mktemp("certificates"))
-    cert, key = authority.issue("server", "127.0.0.1")
+    cert, key = authority.issue("server")
     port, url = free_port(), f"https://127.0.0.1:{free_port()}"
     options = ["--listen-client-urls", f"http://127.0.0.1:{port},{url}"]
-    options += ["--advertise-client-urls", url, "--cert-file", str(cert), "--key-file", str(key)]
+    options += ["--advertise-client-urls", url, "--cert-file", cert, "--key-file", key]
     with running(port=port, options=options):
-        yield url, TLS(ca=authority.ca)
+        yield url, TLS(ca=authority.file)
 
 
 @pytest.fixture
