@@ -34,18 +34,25 @@ def propose_batch(
         is not plain, or may be a retry. None if all requests of the frame must be served
         individually.
     """
-    node, caller = connection.node, connection.caller
-    client, actor, first_id = caller.client, caller.actor, max(connection.first_id, 1)
+    node = connection.node
+    caller = connection.caller
+    client = caller.client
+    actor = caller.actor
+    first_id = max(connection.first_id, 1)
     if not client or (not actor and node.machine.auth.enabled) or not node.open_batch():
         return None
-    now_ms, sent_ms = node.replica.now_ms, connection.sent_ms
+    now_ms = node.replica.now_ms
+    sent_ms = connection.sent_ms
     until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
-    floor, origin, answer_batch = connection.floor, caller.origin, connection.answer_batch
+    floor = connection.floor
+    origin = caller.origin
+    answer_batch = connection.answer_batch
     auth_revision, scope = (caller.auth_revision, caller.scope) if actor else (0, "")
     kind = type(requests[start].body)
     proposals: list[Proposal] = []
     for request in requests[start:] if start else requests:
-        id, body = request.id, request.body
+        id = request.id
+        body = request.body
         if type(body) is not kind or id < first_id or not is_plain(body):
             break
         proposals.append(

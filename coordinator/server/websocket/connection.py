@@ -98,7 +98,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.slot = slot
         self._serving = serving
         self._address = client[0]
-        self._table, self._plain = serving.dispatcher.table, serving.dispatcher.plain
+        self._table = serving.dispatcher.table
+        self._plain = serving.dispatcher.plain
         self.clocks = {}
         self._accounts = serving.dispatcher.accounts
         self._loop = asyncio.get_running_loop()
@@ -334,7 +335,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._buffer:
             self._buffer += data
             chunk = self._buffer
-        self._decoded, had_undecoded, self._has_undecoded = 0, self._has_undecoded, False
+        self._decoded = 0
+        had_undecoded = self._has_undecoded
+        self._has_undecoded = False
         if self._pieces:
             self._serve_message(self._pieces.pop())
         used = self._take_frames(chunk)
@@ -375,7 +378,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _take_frames(self, data: bytes | bytearray) -> int:
         """Process all complete frames; return the number of bytes consumed."""
-        at, end, whole_message = 0, len(data), self._first_byte
+        at = 0
+        end = len(data)
+        whole_message = self._first_byte
         while end - at >= 6 and not self._is_closing:
             first_byte, length, longer = _frame_start(data, at)
             length -= 0x80  # Removes the mask bit; negative if the frame is not masked.
@@ -505,7 +510,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         count = len(requests)
         self.in_flight += count
         self.sent_ms = sent_ms
-        table, plain, position = self._table, self._plain, 0
+        table = self._table
+        plain = self._plain
+        position = 0
         while position < count:
             request = requests[position]
             kind = type(request.body)
@@ -566,7 +573,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.pump()
 
     def _start_share(self) -> None:
-        backlog, share = self._backlog, float(SHARE)
+        backlog = self._backlog
+        share = float(SHARE)
         while backlog.count and share > 0 and (room := self._room()) > 0:
             message, share = backlog.take_share(share, room)
             self._start(message.requests, message.floor, message.sent_ms)
@@ -713,10 +721,13 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _flush(self) -> None:
         """Send everything that was queued in this turn."""
-        items, members = self._items, self.node.machine.members_version
+        items = self._items
+        members = self.node.machine.members_version
         members_changed = self._is_greeted and members != self._sent_members_version
         if (items or members_changed) and not (self._is_closing or self.transport.is_closing()):
-            self._items, self._queued_bytes, self._sent_members_version = [], 0, members
+            self._items = []
+            self._queued_bytes = 0
+            self._sent_members_version = members
             self._write_items(items)
         if self._deferred or self._backlog.count:
             self._resume()
@@ -730,7 +741,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             messages = self.named.messages(header_of(self), items)
             head = b""
             body = b"".join([frame_head(self._first_byte, len(each)) + each for each in messages])
-        transport, size, self._was_idle = self.transport, len(body), False
+        transport = self.transport
+        size = len(body)
+        self._was_idle = False
         if size <= SMALL_BYTES:
             transport.write(head + body)
         else:

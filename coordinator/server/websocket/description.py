@@ -125,7 +125,8 @@ def _listed(*names: str) -> list[Schema]:
 
 
 def _describe(params: ParamsReader, models: list[type[BaseModel]]) -> bytes:
-    error, channel = _reference(ErrorFacts), {"$ref": _CHANNEL}
+    error = _reference(ErrorFacts)
+    channel = {"$ref": _CHANNEL}
     urls = {"type": "array", "items": {"type": "string"}}
     messages = {
         "error": _sent("error", id={"anyOf": [_ID, {"type": "null"}]}, error=error),

@@ -121,7 +121,8 @@ def _stand_by(connection: WebSocketConnection, id: int) -> None:
 
 def _promote(connection: WebSocketConnection, id: int) -> bool:
     """Admit a standby like a new connection; if a limit forbids that, close it and return False."""
-    standby, caller = connection.slot, connection.caller
+    standby = connection.slot
+    caller = connection.caller
     standby.leave()
     try:
         slot = standby.pool.admit(address_of(caller.origin), connection.transport)
@@ -201,7 +202,8 @@ class Greeting:
 
     def register(self) -> None:
         """Register the client through the log, which gives a new client its id."""
-        caller, hello = self._connection.caller, self._hello
+        caller = self._connection.caller
+        hello = self._hello
         self._connection.node.propose(
             ClientRegister(hello.client or _new_client_id(), hello.agent),
             done=self._registered,
@@ -228,7 +230,8 @@ class Greeting:
 
     def stay(self) -> bool:
         """Let the client stay although there is no leader; False if it does not support that."""
-        connection, hello = self._connection, self._hello
+        connection = self._connection
+        hello = self._hello
         if ALONE not in self.features:
             return False
         if self.is_answered:
@@ -283,7 +286,8 @@ class Greeting:
         self, revision: int, client: int, *, is_known: bool, alone: tuple[int, list[int]] = (0, [])
     ) -> None:
         self.is_answered = True
-        node, limits = self._connection.node, self._connection.limits
+        node = self._connection.node
+        limits = self._connection.limits
         leaderless_ms, reached = alone
         result = HelloResult(
             version=PROTOCOL_VERSION,

@@ -58,8 +58,10 @@ def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) ->
         CoordinatorError: The upgrade is refused.
     """
     path, _, query = request.path.partition("?")
-    headers, origin_check = request.headers, serving.origin_check
-    origins, is_tls = headers.get_all("Origin"), connection.tls is not None
+    headers = request.headers
+    origin_check = serving.origin_check
+    origins = headers.get_all("Origin")
+    is_tls = connection.tls is not None
     if path != WEBSOCKET_PATH:
         if origins:
             origin_check.warn(origins[0], f"open the WebSocket at the path {WEBSOCKET_PATH}")
@@ -90,8 +92,10 @@ def frame_head(first_byte: int, size: int) -> bytes:
 
 def header_of(connection: WebSocketConnection) -> Header:
     """Build the header of a message, with the member's status."""
-    node, greeting = connection.node, connection.greeting
-    machine, replica = node.machine, node.replica
+    node = connection.node
+    greeting = connection.greeting
+    machine = node.machine
+    replica = node.replica
     return Header(
         node.cluster_id,
         node.member_id,

@@ -169,7 +169,8 @@ class NamedCodec:
             try:
                 if not is_strict:
                     _check_text(each)
-                floor, sent_ms = _integer(each, "floor"), _integer(each, "sent_ms")
+                floor = _integer(each, "floor")
+                sent_ms = _integer(each, "sent_ms")
                 requests.append(Request(id, self._body(each)))
             except CoordinatorError as error:
                 failures.append((id, error))
@@ -188,7 +189,8 @@ class NamedCodec:
                     "params"
                 )
                 raise invalid_field((field,), rule, "message")
-        name, params = request.get("op"), request.get("params")
+        name = request.get("op")
+        params = request.get("params")
         if not isinstance(name, str):
             raise invalid("op", "must be the name of an operation")
         kind = self._params.kinds.get(name)

@@ -64,12 +64,14 @@ class Parts:
 
     def _send_part(self, connection: WebSocketConnection) -> None:
         """Send the next part, once the client has read the previous one."""
-        waiting, schedule = self.waiting, partial(self._schedule_part, connection)
+        waiting = self.waiting
+        schedule = partial(self._schedule_part, connection)
         if connection.is_closed:
             waiting.clear()
         if not waiting or connection.defer(schedule):
             return
-        item, start = waiting[0], self._sent
+        item = waiting[0]
+        start = self._sent
         self._sent = end = min(start + PART_BYTES, len(item))
         if end == len(item):
             waiting.popleft()

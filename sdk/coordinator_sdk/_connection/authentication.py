@@ -59,7 +59,8 @@ class Authentication:
         self._wake = wake
         self._task: asyncio.Task[None] | None = None
         self._failure: CoordinatorError | None = None
-        self._failures, self._retry_at = 0, 0.0
+        self._failures = 0
+        self._retry_at = 0.0
         conversation.reauth.is_wanted = prover.is_wanted
         conversation.reauth.advised = prover.advised
 
@@ -75,7 +76,8 @@ class Authentication:
         while True:
             answer = _quiet_future()
             greeting: asyncio.Future[HelloResult] = _quiet_future()
-            sent_at, call = now(), None
+            sent_at = now()
+            call = None
             if proof is not None:
                 call = PendingCall(proof, proof.decode_answer, BEAT, answer, None, NEVER)
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
@@ -109,7 +111,8 @@ class Authentication:
                 raise
             return self._prover.is_anonymous
         self._prover.accepted(proof, result, sent_at)
-        self._failures, self._failure = 0, None
+        self._failures = 0
+        self._failure = None
         return True
 
     def next_at(self) -> float | None:
@@ -130,11 +133,13 @@ class Authentication:
         self._task = loop.create_task(self._reauthenticate(), name="coordinator-proof")
 
     async def _reauthenticate(self) -> None:
-        prover, failure = self._prover, None
+        prover = self._prover
+        failure = None
         try:
             while (proof := await prover.proof(now(), is_renewal=True)) is not None:
                 answer = _quiet_future()
-                sent_at, decode = now(), proof.decode_answer
+                sent_at = now()
+                decode = proof.decode_answer
                 self._conversation.submit(
                     PendingCall(proof, decode, BEAT, answer, None, ANSWER_SECONDS_MAX)
                 )

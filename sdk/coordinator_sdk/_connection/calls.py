@@ -133,13 +133,16 @@ class PendingReauth:
             return False
         if call.was_reauthenticated or call.sink.done():
             return False
-        call.was_reauthenticated, call.refusal = True, error
+        call.was_reauthenticated = True
+        call.refusal = error
         self.calls.append(call)
         return True
 
     def take(self) -> list[PendingCall]:
         """Remove and return the calls, and clear the request for a proof."""
-        calls, self.calls, self.is_requested = self.calls, [], False
+        calls = self.calls
+        self.calls = []
+        self.is_requested = False
         return calls
 
 
@@ -189,7 +192,9 @@ class RenewalSink(Sink):
     ) -> None:
         self.call: PendingCall | None = None
         self.is_pending = True
-        self._renewals, self._leases, self._now = renewals, leases, now
+        self._renewals = renewals
+        self._leases = leases
+        self._now = now
 
     def set_result(self, result: LeaseKeepAliveResult, /) -> None:
         assert self.call is not None

@@ -170,7 +170,8 @@ class ClusterConnection(LoopBound):
     ) -> asyncio.Future[T]:
         """Like `call`, but send the request even if the caller is cancelled first."""
         future: asyncio.Future[T] = self.create_future()
-        answer, sink = body.decode_answer, UncancellableSink(future)
+        answer = body.decode_answer
+        sink = UncancellableSink(future)
         self.submit(PendingCall(body, answer, body.is_change, sink, None, limit))
         self.measure(body, future)
         return future
@@ -221,7 +222,8 @@ class ClusterConnection(LoopBound):
 
     def _flush(self) -> None:
         self._flushing = False
-        socket, conversation = self._socket, self.conversation
+        socket = self._socket
+        conversation = self.conversation
         self._check_within(TICK_SECONDS)
         if self._demand is not None and conversation.queue and not self._demand.done():
             self._demand.set_result(None)
@@ -309,7 +311,8 @@ class ClusterConnection(LoopBound):
         Retries, timeouts, heartbeats and the next login share one timer. Only this method arms it,
         and never for a later time, so that a distant deadline cannot hide a near one.
         """
-        loop, ticker = self._loop, self._ticker
+        loop = self._loop
+        ticker = self._ticker
         if loop is None or (ticker is not None and ticker.when() <= loop.time() + delay):
             return
         if not (self.closed or loop.is_closed()):
@@ -327,7 +330,8 @@ class ClusterConnection(LoopBound):
     def run_due(self) -> None:
         """Run the retries, timeouts and heartbeat that are due, and set the timer for the next."""
         self._cancel_timer()
-        at, conversation = now(), self.conversation
+        at = now()
+        conversation = self.conversation
         if conversation.busy():
             conversation.tick(at)
         self.renewals.expire(at)
@@ -348,7 +352,8 @@ class ClusterConnection(LoopBound):
 
     def _schedule_next(self, at: float) -> None:
         """Set the timer for the next deadline."""
-        conversation, renewals = self.conversation, self.renewals
+        conversation = self.conversation
+        renewals = self.renewals
         deadlines = [renewals.next_at(), self.heartbeat.next_at(), self._authentication.next_at()]
         # The loop's timers stop while the machine is suspended, so a lease at risk is polled.
         if conversation.busy() or (renewals and not conversation.greeted):
@@ -468,7 +473,8 @@ class ClusterConnection(LoopBound):
             socket = await self.connector.connect(rounds)
             self._on_disconnect(await socket.lost)
             if self._is_moving:
-                self._is_moving, rounds = False, 0
+                self._is_moving = False
+                rounds = 0
                 if self._leader_search.rounds:  # Many clients waited for this leader: spread them.
                     await asyncio.sleep(self.policy.pause(1, random.random))
             else:
@@ -503,7 +509,8 @@ class ClusterConnection(LoopBound):
 
     def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
         """Start using the socket of a successful attempt."""
-        self._socket, at = socket, now()
+        self._socket = socket
+        at = now()
         if result.leaderless_ms:
             self._leader_search.begin(result.leaderless_ms, at)
         else:

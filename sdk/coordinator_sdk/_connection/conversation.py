@@ -221,7 +221,8 @@ class Conversation:
                 call = pop(item.id, None)
                 if call is None:
                     continue
-                sink, stream = call.sink, call.stream
+                sink = call.sink
+                stream = call.stream
                 if stream is None and sink.done():
                     continue
                 try:
@@ -240,7 +241,8 @@ class Conversation:
             elif isinstance(item, Part):
                 self._parts.append(item.data)
                 if item.is_last:
-                    whole, self._parts = b"".join(self._parts), []
+                    whole = b"".join(self._parts)
+                    self._parts = []
                     self.receive(header, [_reassembled(whole)], now)
             else:  # a closing notice
                 self.announced_endpoints = item.endpoints
@@ -253,7 +255,8 @@ class Conversation:
             self._streams.pop(item.id, None)
 
     def _stream_item(self, item: StreamItem) -> None:
-        streams, raw = self._streams, item.item
+        streams = self._streams
+        raw = item.item
         read: Callable[[Raw], Any] | None = None
         shared: Any = None
         for id in item.ids:
@@ -266,7 +269,8 @@ class Conversation:
                     stream.deliver(raw)
                 else:
                     if read is not stream.read:  # A thousand watches of a key decode it once.
-                        shared, read = stream.read(raw), stream.read
+                        shared = stream.read(raw)
+                        read = stream.read
                     stream.deliver_decoded(shared)
             except DECODE_ERRORS as error:
                 self.close(stream)
@@ -294,7 +298,9 @@ class Conversation:
             return
         if call.mode == CHANGE and type(error) is OutcomeUnknown and "client" in error.details:
             # The cluster has forgotten this client: hold all changes until it has greeted again.
-            self.is_forgotten, self.client, self.window_max = True, 0, 0
+            self.is_forgotten = True
+            self.client = 0
+            self.window_max = 0
             call.refusal = error
             return
         no_leader = self.give_up(now) if type(error) is NoLeader and may_give_up(call) else None
@@ -336,7 +342,9 @@ class Conversation:
             The *floor*, which is the id of the oldest unanswered change, or else the next id; and
             the requests with their ids. None if there is nothing to send.
         """
-        queue, window, calls = self.queue, self._window, self._calls
+        queue = self.queue
+        window = self._window
+        calls = self._calls
         if not self.greeted:  # Nothing can be sent; only start the timeouts of new calls.
             for call in reversed(queue):
                 if call.waits_from:
@@ -360,7 +368,8 @@ class Conversation:
             queue.clear()
         else:
             waiting = [queue.popleft() for _ in range(capacity)]
-        next_id, window_max = self._next_id, self.window_max
+        next_id = self._next_id
+        window_max = self.window_max
         for call in waiting:  # `_send`, inlined: this is the hot path.
             if call.sink.cancelled():
                 continue
@@ -415,7 +424,8 @@ class Conversation:
 
         The requeued requests have not been sent. The next frames carry about ``count`` requests.
         """
-        self._batch_limit, self.is_batch_limited = count, True
+        self._batch_limit = count
+        self.is_batch_limited = True
         to_resend: list[PendingCall] = []
         for id, body in reversed(batch[count:]):
             call = self._calls.get(id)
@@ -426,7 +436,8 @@ class Conversation:
                 to_resend.append(call)
                 continue
             self._untrack(call)
-            call.id, call.waits_from = 0, call.waits_from or call.sent_at
+            call.id = 0
+            call.waits_from = call.waits_from or call.sent_at
             if call.mode == CHANGE:
                 self._window.pop()
                 self._blocked.appendleft(call)
@@ -445,7 +456,8 @@ class Conversation:
                     self._streams[call.id] = call.stream
                 batch.append((call.id, call.body))
         if self._to_resend and not self.is_batch_limited:
-            self._batch_limit, self.is_batch_limited = BATCH_REQUESTS_MAX // 2, True
+            self._batch_limit = BATCH_REQUESTS_MAX // 2
+            self.is_batch_limited = True
 
     def _attach_stream(self, call: PendingCall, stream: ClientStream[Any]) -> None:
         """Build the stream's request for its current resume point, and register its id."""
@@ -485,7 +497,8 @@ class Conversation:
             PendingCall(hello, hello.decode_answer, BEAT, sink, None, NEVER),
         ]
         for call in calls:
-            call.id, call.sent_at = self._next_id, now
+            call.id = self._next_id
+            call.sent_at = now
             self._next_id += 1
             self._calls[call.id] = call
         self._first_id = calls[-1].id
@@ -504,14 +517,16 @@ class Conversation:
                 f"to {self.cluster:016x}"
             )
         self.cluster = result.cluster
-        self.is_registered, self.is_forgotten = not result.leaderless_ms, False
+        self.is_registered = not result.leaderless_ms
+        self.is_forgotten = False
         pending = [call for _, call in sorted(self._calls.items()) if call.mode in (READ, CHANGE)]
         is_known = result.resumed and result.client == self.client
         self._window_granted = max(1, min(WINDOW_CHANGES_MAX, result.max_in_flight))
         self.hold_changes(wanted=not self.is_registered)
         if self.is_registered:
             self.client = result.client
-        self.greeted, self._greeted_at = True, now
+        self.greeted = True
+        self._greeted_at = now
         self._to_resend.clear()  # refilled below, in the order of the ids
         self.reauth.take()  # likewise
         self._delayed = [(at, call) for at, call in self._delayed if not call.id]
@@ -549,7 +564,9 @@ class Conversation:
         if call.sink.done():
             return
         if call.refusal is not None and not call.in_doubt:  # certainly not applied
-            call.id, call.refusal, call.waits_from = 0, None, call.waits_from or call.sent_at
+            call.id = 0
+            call.refusal = None
+            call.waits_from = call.waits_from or call.sent_at
             unsent.append(call)
             return
         call.sink.set_exception(OutcomeUnknown(FORGOTTEN))

@@ -201,7 +201,8 @@ class Outage:
 
     def begin(self, error: Exception, at: float, *, is_move: bool) -> None:
         """Record a lost connection; a deliberate move is reported only if reconnecting fails."""
-        self._since, self._reason = at, _text_of(error)
+        self._since = at
+        self._reason = _text_of(error)
         if not is_move:
             self._report_loss()
 
@@ -243,12 +244,16 @@ class Outage:
                 "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
             )
         self.last_errors.clear()
-        self._url, self._since, self._reason = url, 0.0, ""
+        self._url = url
+        self._since = 0.0
+        self._reason = ""
         self._report_connect = self._is_unreachable = False
 
     def _report_loss(self) -> None:
         if self._reason:
-            reason, self._reason, self._report_connect = self._reason, "", True
+            reason = self._reason
+            self._reason = ""
+            self._report_connect = True
             text = f"the connection to {self._url} was lost: {reason}"
             self._journal.report("disconnected", text, endpoint=self._url, reason=reason)
 

@@ -77,12 +77,16 @@ class Heartbeat:
 
     def heard(self, at: float) -> None:
         """Record a sign of life from the member."""
-        self.heard_at, self._asked_at, self._leave_at = at, 0.0, 0.0
+        self.heard_at = at
+        self._asked_at = 0.0
+        self._leave_at = 0.0
 
     def send_due(self, at: float) -> bool:
         """Queue the heartbeat if it is due; return whether anything was queued."""
-        conversation, soon = self._conversation, at + EARLY_SECONDS
-        queued, quiet = len(conversation.queue), self._quiet_seconds()
+        conversation = self._conversation
+        soon = at + EARLY_SECONDS
+        queued = len(conversation.queue)
+        quiet = self._quiet_seconds()
         pollers = [poller for poller in self.pollers if poller.due_at <= soon]
         is_watching = self._is_watching()
         if not is_watching:
@@ -143,7 +147,8 @@ class Heartbeat:
     def _ping(self, at: float, patience: float) -> None:
         if self.is_indirect:  # The balancer may choose this member again, which takes time.
             patience = min(patience, max(self._renewals.failover_at() - at, patience / 2))
-        self._asked_at, self._leave_at = self._asked_at or at, at + patience
+        self._asked_at = self._asked_at or at
+        self._leave_at = at + patience
         ping = PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, 2 * patience)
         self._conversation.submit(ping)
 
@@ -152,7 +157,8 @@ class Heartbeat:
         due = renewals.due(at, ahead)
         for start in range(0, len(due), LEASES_PER_RENEWAL):
             leases = due[start : start + LEASES_PER_RENEWAL]
-            sink, body = RenewalSink(renewals, leases, self._now), LeaseKeepAlive(leases)
+            sink = RenewalSink(renewals, leases, self._now)
+            body = LeaseKeepAlive(leases)
             limit = (renewals.shortest_ttl() or 0.0) / 2
             sink.call = PendingCall(body, body.decode_answer, BEAT, sink, None, limit)
             self._conversation.submit(sink.call)

@@ -134,7 +134,8 @@ class Prover:
                 pause = min((self._expires_at - at) / 4, RECHECK_SECONDS_MAX)
                 self._renew_at = at + max(pause, RECHECK_SECONDS_MIN)
             return  # The token's expiry is known already.
-        self._token, lifetime = token, NEVER
+        self._token = token
+        lifetime = NEVER
         if result.expires_ms:
             lifetime = (result.expires_ms - (result.clock_ms or time.time() * 1000)) / 1000
         self._expires_at = at + lifetime
@@ -149,7 +150,8 @@ class Prover:
         """
         self.is_anonymous = isinstance(error, Conflict) and error.message == AUTH_NOT_ENABLED
         if self.is_anonymous:
-            self._token, self._renew_at = "", NEVER
+            self._token = ""
+            self._renew_at = NEVER
             return True
         was_cached = bool(self._token) and _token_of(proof) == self._token
         if was_cached and self._is_renewable and isinstance(error, Unauthenticated):
@@ -179,7 +181,8 @@ class Prover:
         if self.password_of(user):
             self._credential.current = Password(user, password)
             self._credential.next_password = ""
-            self._token, self._renew_at = "", 0.0
+            self._token = ""
+            self._renew_at = 0.0
 
     def postpone(self, at: float, error: CoordinatorError) -> None:
         """Schedule the next renewal for ``at``, or for never if the credential was rejected.

@@ -135,7 +135,8 @@ class LeaderSearch:
 
     def give_up_error(self, at: float) -> NoLeader | None:
         """Return the error for calls that should stop waiting; None while they should wait."""
-        state, patience = self.state(at), self._policy.patience
+        state = self.state(at)
+        patience = self._policy.patience
         if patience is None:
             patience = float("inf") if self._has_seen_leader else PATIENCE_SECONDS
         if state is None or not self.rounds or state.seconds < patience:

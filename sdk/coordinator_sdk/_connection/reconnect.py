@@ -117,7 +117,9 @@ class Connector:
             rounds: How many rounds count as failed already, for the backoff.
         """
         winner: asyncio.Future[WebSocket] = asyncio.get_running_loop().create_future()
-        self._refusals, self._reached_at, tried = {}, now(), 0
+        self._refusals = {}
+        self._reached_at = now()
+        tried = 0
         try:
             while not winner.done():
                 await self.try_endpoint(self._rotation.current(), winner)
@@ -125,8 +127,10 @@ class Connector:
                     break
                 self._rotation.advance()
                 if (tried := tried + 1) >= len(self._rotation.all):
-                    rounds, tried = rounds + 1, 0
-                    refusal, self._refusals = self._refusal(), {}
+                    rounds = rounds + 1
+                    tried = 0
+                    refusal = self._refusal()
+                    self._refusals = {}
                     if refusal is not None:
                         await self._connection.on_refused(refusal)
                     await asyncio.wait([winner], timeout=self.backoff(rounds))
@@ -204,7 +208,8 @@ class Connector:
         self, endpoint: Endpoint, proof: Proof | None, winner: asyncio.Future[WebSocket]
     ) -> None:
         """Connect to an endpoint and exchange greetings; on success, end the other attempts."""
-        trust, standby = self._connection.trust, self._connection.standby.promote(endpoint)
+        trust = self._connection.trust
+        standby = self._connection.standby.promote(endpoint)
         socket = standby or self._connection.new_socket(endpoint)
         self.sockets.add(socket)
         began = now()

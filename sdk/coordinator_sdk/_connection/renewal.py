@@ -171,7 +171,9 @@ class LeaseRenewals:
             if ttl_ms <= 0:
                 self._drop(renewal, "it has expired or was revoked")
                 continue
-            renewal.ttl, renewal.refusal, renewal.stall = ttl_ms / 1000, "", ""
+            renewal.ttl = ttl_ms / 1000
+            renewal.refusal = ""
+            renewal.stall = ""
             deadline = sent_at + renewal.ttl - margin(renewal.ttl)
             renewal.deadline = max(renewal.deadline, deadline)
 

@@ -183,7 +183,9 @@ class Standby:
             self._ready = None
 
     async def _maintain(self, greeting: HelloResult) -> None:
-        rotation, current, misses = self._rotation, self._rotation.current(), 0
+        rotation = self._rotation
+        current = self._rotation.current()
+        misses = 0
         # The greeting's first URL is the current member's own.
         learned = set(rotation.all) - set(rotation.given)
         own = {current, *(one for one in learned if one.url in greeting.endpoints[:1])}
@@ -193,7 +195,8 @@ class Standby:
             )
             self._has_waited = True
             # Each pass asks again: members get upgraded, and a load balancer may choose another.
-            ranking, unsuitable = self._ranking(), set(own)
+            ranking = self._ranking()
+            unsuitable = set(own)
             for endpoint in [one for one in ranking if one not in own]:
                 if await self._open(endpoint, unsuitable):
                     if endpoint in self._homes() and endpoint in ranking[: ranking.index(current)]:
@@ -276,7 +279,8 @@ class Standby:
         return False
 
     async def _move_when_quiet(self, endpoint: Endpoint) -> None:
-        conversation, self.holds_calls = self._connection.conversation, True
+        conversation = self._connection.conversation
+        self.holds_calls = True
         try:
             for _ in range(QUIET_POLLS):
                 if endpoint != self.endpoint or not conversation.may_move():

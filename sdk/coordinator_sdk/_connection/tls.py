@@ -98,7 +98,8 @@ class Trust:
         try:
             stamp = self._read_stamp()
             if self._context is None or stamp != self._stamp:
-                self._context, self._stamp = self._make_context(), stamp
+                self._context = self._make_context()
+                self._stamp = stamp
         except InvalidRequest as error:
             if self._context is None:
                 # The files may have been replaced after their times were read.
