@@ -15,8 +15,9 @@ from coordinator.node.containment import Containment
 from coordinator_sdk import Client
 from coordinator_sdk._connection import standby
 from coordinator_sdk.testing import CoordinatorProcess, running
-from tests.engines.contract import differences
 from tests.support import forked, production
+
+pytest_plugins = ["tests.engines.contract.plugin", "tests.support.profile_plugin"]
 
 # `ci` gives the same examples on every run; `soak` looks further: HYPOTHESIS_PROFILE=soak.
 settings.register_profile(
@@ -42,37 +43,15 @@ FIRST = {"contract": -2.0, "simulation": -1.0}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the options for what tests run on."""
-    parser.addoption("--engine", default="raft", help="raft, memory, etcd, postgres")
-    parser.addoption(
-        "--profile",
-        default="plain",
-        choices=["plain", "production"],
-        help="production: TLS on both ports, a login that is not root's, and scraped metrics",
-    )
+    """Add the option for how servers are started."""
     parser.addoption("--forked", action="store_true", help="fork the servers of slow tests, too")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Fork the servers of the quick tests; the slow ones have them started as users do, unless time
     is short."""
-    if config.getoption("engine") != "raft":
-        from tests.engines.contract import (
-            shared,  # Everything else does without a server's modules.
-        )
-
-        shared.use(config.getoption("engine"))
     if config.getoption("markexpr") == "not slow" or config.getoption("forked"):
         setattr(CoordinatorProcess, "_launch", forked.launch)  # noqa: B010 - a method, for mypy
-    if config.getoption("profile") == "production":
-        production.use()
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Decide whether the profile enables authentication, before any fixture starts a server."""
-    if production.is_chosen:
-        production.begin_test(with_login=not item.get_closest_marker("own_authentication"))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -89,10 +68,6 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Begin with engines and simulation, which would hold up the end; then let files whose tests
     wait for processes come beside those that compute, so that no core is idle."""
-    if config.getoption("engine") != "raft":
-        for item in items:
-            if why := differences.reason(item.nodeid):
-                item.add_marker(pytest.mark.skip(reason=why))
     for item in items:
         name = item.nodeid
         if name.startswith(production.TESTS) and not name.startswith(production.PLAIN_TESTS):

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from typing import Final
 
+SKIP_PREFIX: Final = "not on a shared log: "
+"""Precedes every reason below; tests/allowed_skips.toml accepts skips by it."""
+NO_PROCESSES: Final = "a server in another process cannot reach a log in memory"
 NO_MEMBERS: Final = "replicas come and go by themselves: nobody adds, removes or promotes them"
 NOT_HEARD: Final = "replicas are advertised only after they have written to the log"
 NO_LEADER: Final = "every replica takes changes: there is no leader to lose, to find or to move"

@@ -1,4 +1,4 @@
-"""Gives every member that a test starts in its own process a shared log, in place of its own."""
+"""Gives every member that a test starts a shared log, and asks the member whether it has it."""
 
 from __future__ import annotations
 
@@ -7,31 +7,38 @@ import atexit
 import contextlib
 import os
 import random
-import tempfile
+import signal
 import threading
-from collections.abc import Callable
+import uuid
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import replace
-from hashlib import blake2b
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, BinaryIO, TypeVar
 
 import pytest
 
-from coordinator.config import Config
+from coordinator.config import Config, resolve
+from coordinator.config.engines import RAFT_FLAGS
 from coordinator.engines.raft.engine import RaftEngine
-from coordinator.engines.shared.core.ports import SharedLog
+from coordinator.engines.select import engine_of
 from coordinator.engines.shared.engine import SharedEngine
 from coordinator.node.engine import Engine
-from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
+from tests.engines.contract.differences import NO_PROCESSES, SKIP_PREFIX
+from tests.engines.contract.selection import is_simulated
+from tests.engines.postgres.servers import open_folder, programs
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.shape.source import ROOT
+from tools.postgres import LocalPostgres
 
 MEMORY = "memory"
-NEWEST = {"postgres": "postgres-15"}
-"""What is meant by a system without its release: the one of Debian."""
 SETTLE_SECONDS = 10.0
+LogFlags = Callable[[str], dict[str, str]]
+"""Returns the flags that select the log of that name."""
 Entered = TypeVar("Entered")
 
 
@@ -54,64 +61,132 @@ class Background:
         asyncio.run_coroutine_threadsafe(self._stack.aclose(), self._loop).result()
 
 
-def in_memory() -> Callable[[str], SharedLog]:
-    """Keep logs in memory, for as long as this process runs."""
-    systems: dict[str, MemorySystem] = {}
+@contextlib.asynccontextmanager
+async def _postgres() -> AsyncIterator[LogFlags]:
+    with open_folder() as folder:
+        server = LocalPostgres(folder, programs()[-1])
+        server.make()
+        server.start("max_connections=500")
+        try:
+            yield lambda log: {"postgres-url": server.url, "postgres-schema": log}
+        finally:
+            server.stop(signal.SIGQUIT)
 
-    def log_of(cluster: str) -> SharedLog:
-        if cluster not in systems:
-            systems[cluster] = MemorySystem(random.SystemRandom().getrandbits(62))
-        return MemoryLog(systems[cluster])
 
-    return log_of
+@contextlib.asynccontextmanager
+async def _etcd() -> AsyncIterator[LogFlags]:
+    with open_folder() as folder:
+        server = EtcdServer(etcd_program(ROOT), folder, "--unsafe-no-fsync")
+        async with running_etcd(server):
+            yield lambda log: {
+                "etcd-endpoints": server.url,
+                "etcd-prefix": f"/{log}/",
+                "etcd-allow-faulty": "true",
+            }
 
 
-def cluster_of(config: Config) -> str:
-    """Name the cluster of a member: by its data directory, or by its first members and the folder
-    that they share, as those of another test are called the same."""
-    folder = os.path.abspath(config.data_dir)
-    if config.initial_cluster:
-        folder = f"{os.path.dirname(folder)} {config.initial_cluster}"
-    return blake2b(folder.encode(), digest_size=8).hexdigest()
+_logs: dict[Path, str] = {}
+
+
+def log_name(data_dir: str | Path, *, has_peers: bool) -> str:
+    """Name a member's log. Members with peers share the log of their parent folder.
+
+    The path alone would not do: pytest reuses the paths of passed tests, and tests wipe members.
+    """
+    folder = Path(os.path.abspath(data_dir))
+    if has_peers:
+        folder = folder.parent
+        marker = folder / ".shared-log"
+        is_new = not marker.exists()
+        folder.mkdir(parents=True, exist_ok=True)
+        marker.touch()
+    else:
+        is_new = not any(folder.glob("*"))
+    if is_new or folder not in _logs:
+        _logs[folder] = f"log_{uuid.uuid4().hex}"
+    return _logs[folder]
 
 
 def use(engine: str) -> None:
-    """Have members share a log from now on, but for simulated ones.
-
-    Args:
-        engine: ``memory``, or a system of `SYSTEMS`.
-    """
-    if engine == MEMORY:
-        log_of = in_memory()
-    else:
-        from tests.engines.shared_core.systems import SYSTEMS  # It needs drivers.
-
-        system = SYSTEMS[NEWEST.get(engine, engine)]
+    """Have all members use an engine from now on, except simulated ones."""
+    flags_of = None
+    if engine != MEMORY:
         try:
-            log_of = Background().enter(system(Path(tempfile.mkdtemp(prefix="log-")), ROOT))
+            flags_of = Background().enter({"postgres": _postgres, "etcd": _etcd}[engine]())
         except pytest.skip.Exception as missing:
             raise pytest.UsageError(f"--engine={engine}: {missing}") from None
-    begin, start = Node.__init__, Node.start
+    _use_in_this_process(engine, flags_of)
+    _use_in_server_processes(engine, flags_of)
 
-    def begin_with_log(
-        node: Node,
-        config: Config,
-        domains: Any,
-        log_engine: Engine,
-        environment: Any = None,
+
+def _use_in_this_process(engine: str, flags_of: LogFlags | None) -> None:
+    create = Node.__init__
+    start = Node.start
+    in_memory: dict[str, MemorySystem] = defaultdict(
+        lambda: MemorySystem(random.SystemRandom().getrandbits(62))
+    )
+
+    def create_with_log(
+        node: Node, config: Config, domains: Any, log_engine: Engine, environment: Any = None
     ) -> None:
-        if isinstance(log_engine, RaftEngine) and isinstance(environment, SystemEnvironment | None):
-            config = replace(config, engine=engine.partition("-")[0])
-            log_engine = SharedEngine(log_of(cluster_of(config)))
-        begin(node, config, domains, log_engine, environment)
+        if isinstance(log_engine, RaftEngine) and not is_simulated(environment):
+            config = replace(config, engine=engine)
+            log = log_name(config.data_dir, has_peers="," in config.initial_cluster)
+            if flags_of is None:
+                log_engine = SharedEngine(MemoryLog(in_memory[log]))
+            else:
+                log_engine = engine_of(resolve({"engine": engine, **flags_of(log)}, {}))
+        create(node, config, domains, log_engine, environment)
 
-    async def start_and_settle(node: Node) -> None:
-        """Start it, and wait until it is known: tests look at what is written from then on."""
+    async def start_and_verify(node: Node) -> None:
         await start(node)
+        if is_simulated(node._environment):
+            return
+        _verify(node.status().engine, engine)
+        # Tests count what is written from here on, so the replica must have registered itself.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SETTLE_SECONDS):
                 while node.member_id not in node.machine.conf_state.voters:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
 
-    setattr(Node, "__init__", begin_with_log)  # noqa: B010 - a method, for mypy
-    setattr(Node, "start", start_and_settle)  # noqa: B010
+    setattr(Node, "__init__", create_with_log)  # noqa: B010 - a method, for mypy
+    setattr(Node, "start", start_and_verify)  # noqa: B010
+
+
+def _use_in_server_processes(engine: str, flags_of: LogFlags | None) -> None:
+    launch = CoordinatorProcess._launch
+    wait = CoordinatorProcess.wait_until_ready
+
+    def launch_with_log(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) -> Any:
+        if flags_of is None:
+            pytest.skip(SKIP_PREFIX + NO_PROCESSES)
+        flags = flags_of(log_name(member.data_dir, has_peers=bool(member.peer_url)))
+        added = [f"--{flag}={value}" for flag, value in flags.items()]
+        return launch(member, [*_without_raft_flags(command), f"--engine={engine}", *added], log)
+
+    def wait_and_verify(member: CoordinatorProcess, *args: Any, **options: Any) -> None:
+        wait(member, *args, **options)
+        try:
+            _verify(member.status(SETTLE_SECONDS)["engine"], engine)
+        except BaseException:
+            member.kill()
+            raise
+
+    setattr(CoordinatorProcess, "_launch", launch_with_log)  # noqa: B010 - a method, for mypy
+    setattr(CoordinatorProcess, "wait_until_ready", wait_and_verify)  # noqa: B010
+
+
+def _without_raft_flags(command: Sequence[str]) -> list[str]:
+    """Drop the flags that a replica refuses, with their values."""
+    kept = []
+    is_dropped = False
+    for word in command:
+        if word.startswith("--"):
+            is_dropped = word[2:].partition("=")[0] in RAFT_FLAGS
+        if not is_dropped:
+            kept.append(word)
+    return kept
+
+
+def _verify(reported: str, engine: str) -> None:
+    assert reported == engine, f"the member runs on {reported}, despite --engine={engine}"
