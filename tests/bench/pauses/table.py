@@ -1,0 +1,54 @@
+"""Keeps the latest results of each group of loads, and writes them into the manual."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from tests.bench.pauses.bystander import Pause
+from tests.bench.report import ROOT, replaced
+
+PAGE = ROOT / "docs" / "reference" / "settings.md"
+RESULTS = Path(__file__).with_name("results.json")
+BEGIN = "<!-- pauses: written by `python -m tests.bench.pauses` -->"
+END = "<!-- end of pauses -->"
+GOAL_MS = 250
+
+
+class Outcome(Struct):
+    """The pauses of one group by the titles of its loads, and when and where they were taken."""
+
+    taken: str
+    pauses: dict[str, Pause]
+
+
+def stored() -> dict[str, Outcome]:
+    """Return the results that the page shows, by group."""
+    return msgspec.json.decode(RESULTS.read_bytes(), type=dict[str, Outcome])
+
+
+def row(title: str, pause: Pause) -> str:
+    """Format one load."""
+    return f"| {title} | {_cell(pause.write_ms)} | {_cell(pause.renewal_ms)} |"
+
+
+def _cell(pause_ms: float) -> str:
+    text = f"{pause_ms:,.0f} ms"
+    return f"**{text}**" if pause_ms > GOAL_MS else text
+
+
+def section(outcomes: dict[str, Outcome]) -> str:
+    """Return the generated part of the page."""
+    taken = "; ".join(dict.fromkeys(outcome.taken for outcome in outcomes.values()))
+    facts = f"Measured on {taken}. Pauses above {GOAL_MS} ms are in bold."
+    header = ["| Load | Pause of writes | Pause of renewals |", "| --- | --- | --- |"]
+    rows = [row(*load) for outcome in outcomes.values() for load in outcome.pauses.items()]
+    return "\n".join([BEGIN, "", facts, "", *header, *rows, "", END])
+
+
+def store(outcomes: dict[str, Outcome]) -> None:
+    """Replace the stored results and the page's table."""
+    RESULTS.write_bytes(msgspec.json.format(msgspec.json.encode(outcomes)) + b"\n")
+    PAGE.write_text(replaced(PAGE.read_text(), section(outcomes)))
