@@ -21,7 +21,7 @@ def connection_of(client: Client) -> ClusterConnection:
 async def disconnect(client: Client) -> None:
     """Close a client, and leave its sessions to their TTL."""
     await client._link.stop()
-    await client._journal.close()
+    await client._reporter.close()
 
 
 def stream_of(watch: ServiceWatch) -> InstancesStream:

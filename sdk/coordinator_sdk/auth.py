@@ -116,7 +116,7 @@ class Auth(ClientPart):
         Raises:
             Conflict: The client has no credential, or authentication is disabled.
         """
-        if not (token := self._link.prover.token):
+        if not (token := self._link.credentials.token):
             raise Conflict(AUTH_NOT_ENABLED)
         return token
 
@@ -173,16 +173,16 @@ class Auth(ClientPart):
             InvalidRequest: The password is invalid.
             PermissionDenied: The current password is missing or wrong.
         """
-        prover = self._link.prover
-        current = current_password or prover.password_of(user)
+        credentials = self._link.credentials
+        current = current_password or credentials.password_of(user)
         change = UserChangePassword(user, password, current_password=current)
-        prover.expect_password(user, password)
+        credentials.expect_password(user, password)
         try:
             revision = await self._change(change)
         except NotApplied:
-            prover.expect_password(user, "")
+            credentials.expect_password(user, "")
             raise
-        prover.replace_password(user, password)
+        credentials.replace_password(user, password)
         return revision
 
     async def set_certificate_names(self, user: str, names: Sequence[str]) -> int:

@@ -15,9 +15,9 @@ from ._base.arguments import check_seconds, to_seconds
 from ._base.unused_warnings import AsyncOnly, ExplainsAttributes, warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
-from ._connection.events import Journal
-from ._connection.identity import Prover
-from ._connection.tls import Trust
+from ._connection.events import EventReporter
+from ._connection.identity import CredentialProvider
+from ._connection.tls import TlsContexts
 from ._parts.part import ClientPart, lazy_part
 from ._workers import sigterm
 from ._workers.registry import DEFAULT_GRACE, Workers
@@ -203,9 +203,9 @@ class Client(AsyncOnly, ExplainsAttributes):
         self._connect_timeout = connect_timeout
         self._endpoints = endpoints_of(endpoints)
         self._namespace = namespace
-        self._trust = Trust(tls_of(os.environ) if tls is None else tls)
+        self._tls_contexts = TlsContexts(tls_of(os.environ) if tls is None else tls)
         self._credential = credential_of(os.environ) if auth is None else auth
-        self._journal = Journal(on_event, telemetry)
+        self._reporter = EventReporter(on_event, telemetry)
         self._link = link = self._new_link()
         self._served: ClusterConnection | None = None
         """The connection on which handlers of schedules and messages have been started."""
@@ -233,9 +233,9 @@ class Client(AsyncOnly, ExplainsAttributes):
             part._start_workers()
 
     def _new_link(self) -> ClusterConnection:
-        prover = Prover(self._credential, random.random)
+        credentials = CredentialProvider(self._credential, random.random)
         kind = ClusterConnection
-        if self._journal.telemetry:
+        if self._reporter.telemetry:
             from ._connection.measured import MeasuredConnection
 
             kind = MeasuredConnection
@@ -243,9 +243,9 @@ class Client(AsyncOnly, ExplainsAttributes):
             self._endpoints,
             self._policy,
             self._connect_timeout,
-            self._trust,
-            prover,
-            self._journal,
+            self._tls_contexts,
+            credentials,
+            self._reporter,
             self._spread,
         )
         client = weakref.ref(self)
@@ -256,7 +256,7 @@ class Client(AsyncOnly, ExplainsAttributes):
     def _further_link(self) -> ClusterConnection:
         """Create another connection, which knows of changes of the client's password."""
         link = self._new_link()
-        link.prover.share_credential(self._link.prover)
+        link.credentials.share_credential(self._link.credentials)
         return link
 
     def _replace_link(self) -> ClusterConnection:
@@ -329,7 +329,7 @@ class Client(AsyncOnly, ExplainsAttributes):
             await self._end_sessions()
         finally:
             await self._link.stop()
-            await self._journal.close()
+            await self._reporter.close()
             sigterm.update()
 
     async def _end_sessions(self) -> None:

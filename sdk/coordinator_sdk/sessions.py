@@ -196,7 +196,7 @@ class Session:
             self._close_if_moved()
 
     def _report_loss(self, lost: list[str]) -> None:
-        self._link.journal.report(
+        self._link.reporter.report(
             "session_lost",
             f"a session was lost{describe_also_lost(lost)}: {self.reason}",
             session=f"{self.id:016x}",

@@ -41,7 +41,7 @@ INTERFACE = [
     ),
     Allowed(
         "cache config contrib services testing web",
-        "_link _further_link _endpoints _journal",
+        "_link _further_link _endpoints _reporter",
         "These ask their client for its current connection, which a fork replaces, and settings.",
     ),
     Allowed(
@@ -60,7 +60,7 @@ INTERFACE = [
     Allowed("testing", "_title _dependents _rotation", "Test tools inspect what a client holds."),
     Allowed(
         "_internal",
-        "_link _journal _end _set_failure _describe _stream",
+        "_link _reporter _end _set_failure _describe _stream",
         "This module is the interface for the agent and the CLI.",
     ),
     Allowed(SERVER, "_internal", "The agent and the CLI reach the SDK's objects only through it."),

@@ -78,7 +78,7 @@ class Portal:
                 _inherited.append((self.client, self._background))
                 self._background = None
             client = self._make()
-            client._link.prover.share_credential(self.client._link.prover)
+            client._link.credentials.share_credential(self.client._link.credentials)
             if self.is_connected:
                 self._left_to_parent = list(self.registrations)
             else:

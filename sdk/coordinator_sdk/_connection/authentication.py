@@ -17,7 +17,7 @@ from .._version import __version__
 from ..errors import ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.auth import Login
 from ..protocol.codec import MSGPACK
-from .calls import BEAT, PendingCall, note_failure
+from .calls import NO_RETRY, PendingCall, note_failure
 from .clock import now
 from .conversation import NEVER
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from .connect_timeouts import ConnectTimeouts
     from .conversation import Conversation
     from .endpoints import RetryPolicy
-    from .identity import Proof, Prover
+    from .identity import CredentialProvider, Proof
     from .websocket import WebSocket
 
 AGENT = "coordinator-sdk/{} Python/{}.{}.{}".format(__version__, *sys.version_info)
@@ -37,10 +37,10 @@ ANSWER_SECONDS_MAX = 10.0
 
 
 class Authentication:
-    """Sends the proofs of a `Prover` on the connections of one client.
+    """Sends the proofs of a `CredentialProvider` on the connections of one client.
 
     Args:
-        prover: Builds the proofs.
+        credentials: Builds the proofs.
         conversation: The conversation.
         policy: Sets the backoff after a refusal.
         wake: Schedules the sending of queued calls.
@@ -48,12 +48,12 @@ class Authentication:
 
     def __init__(
         self,
-        prover: Prover,
+        credentials: CredentialProvider,
         conversation: Conversation,
         policy: RetryPolicy,
         wake: Callable[[], None],
     ) -> None:
-        self._prover = prover
+        self._credentials = credentials
         self._conversation = conversation
         self._policy = policy
         self._wake = wake
@@ -61,8 +61,8 @@ class Authentication:
         self._failure: CoordinatorError | None = None
         self._failures = 0
         self._retry_at = 0.0
-        conversation.reauth.is_wanted = prover.is_wanted
-        conversation.reauth.advised = prover.advised
+        conversation.reauth.is_wanted = credentials.is_wanted
+        conversation.reauth.advised = credentials.advised
 
     async def introduce(
         self, socket: WebSocket, proof: Proof | None, timeouts: ConnectTimeouts
@@ -72,14 +72,16 @@ class Authentication:
         Raises:
             CoordinatorError: One of the two was refused, or the connection broke.
         """
-        prover = self._prover
+        credentials = self._credentials
         while True:
             answer = _quiet_future()
             greeting: asyncio.Future[HelloResult] = _quiet_future()
             sent_at = now()
             call = None
             if proof is not None:
-                call = PendingCall(proof, proof.decode_answer, BEAT, answer, None, NEVER)
+                call = PendingCall(
+                    proof, proof.decode_answer, mode=NO_RETRY, sink=answer, limit=NEVER
+                )
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
             # Other attempts share the conversation, so this one ends only its own calls.
@@ -95,7 +97,7 @@ class Authentication:
                 greeting.cancel()
                 socket.lost.remove_done_callback(end_calls)
                 end_calls(socket.lost)
-            proof = await prover.proof(now())
+            proof = await credentials.proof(now())
 
     def _end_calls(self, ids: list[int], lost: asyncio.Future[Exception]) -> None:
         reason = lost.result() if lost.done() else "the connection attempt was aborted"
@@ -107,22 +109,22 @@ class Authentication:
         try:
             result = await answer
         except CoordinatorError as error:
-            if error.retryable or not self._prover.refused(proof, error):
+            if error.retryable or not self._credentials.refused(proof, error):
                 raise
-            return self._prover.is_anonymous
-        self._prover.accepted(proof, result, sent_at)
+            return self._credentials.is_anonymous
+        self._credentials.accepted(proof, result, sent_at)
         self._failures = 0
         self._failure = None
         return True
 
     def next_at(self) -> float | None:
         """Return when the next proof is due; None if none is scheduled."""
-        return self._prover.next_at() if self._task is None else None
+        return self._credentials.next_at() if self._task is None else None
 
     def prove_if_due(self, at: float) -> None:
         """Authenticate again if the token is due for renewal, or the cluster asked for it."""
         reauth = self._conversation.reauth
-        if self._task is not None or not (reauth.is_requested or self._prover.is_due(at)):
+        if self._task is not None or not (reauth.is_requested or self._credentials.is_due(at)):
             return
         if reauth.is_requested and self._failure is not None and at < self._retry_at:
             if isinstance(self._failure, Unauthenticated):
@@ -133,15 +135,15 @@ class Authentication:
         self._task = loop.create_task(self._reauthenticate(), name="coordinator-proof")
 
     async def _reauthenticate(self) -> None:
-        prover = self._prover
+        credentials = self._credentials
         failure = None
         try:
-            while (proof := await prover.proof(now(), is_renewal=True)) is not None:
+            while (proof := await credentials.proof(now(), is_renewal=True)) is not None:
                 answer = _quiet_future()
                 sent_at = now()
                 decode = proof.decode_answer
                 self._conversation.submit(
-                    PendingCall(proof, decode, BEAT, answer, None, ANSWER_SECONDS_MAX)
+                    PendingCall(proof, decode, mode=NO_RETRY, sink=answer, limit=ANSWER_SECONDS_MAX)
                 )
                 self._wake()
                 is_done = await self._await_proof(proof, answer, sent_at)
@@ -154,7 +156,7 @@ class Authentication:
             self._failures += 1
             self._failure = failure
             self._retry_at = now() + self._policy.pause(self._failures, random.random)
-            prover.postpone(self._retry_at, failure)
+            credentials.postpone(self._retry_at, failure)
         if self._conversation.greeted:
             if failure is None or isinstance(failure, Unauthenticated):
                 self._conversation.proved(failure)

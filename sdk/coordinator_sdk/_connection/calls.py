@@ -23,10 +23,16 @@ if TYPE_CHECKING:
     from .client_stream import ClientStream
     from .renewal import LeaseRenewals
 
-READ, CHANGE, BEAT, NOTICE = 0, 1, 2, 3
-"""What a broken connection does to a call. A read is sent again, and so is a change, under its old
-id. A beat (keepalive, ping, greeting) fails. A notice, which gets no answer, is dropped. READ is
-False and CHANGE True, so that `BaseRequest.is_change` can be passed as a mode."""
+# A call's mode says what a broken connection does to it. READ equals False and CHANGE equals True,
+# so that `BaseRequest.is_change` can be passed as a mode.
+READ = 0
+"""The call is sent again."""
+CHANGE = 1
+"""The call is sent again under its old id."""
+NO_RETRY = 2
+"""The call fails. Keepalives, pings and greetings have this mode."""
+NOTICE = 3
+"""The call expects no answer, and is dropped."""
 
 LEAVE_SECONDS = 5.0
 """How long leaving an ``async with`` block waits for the cluster's answer."""
@@ -58,7 +64,7 @@ class PendingCall(Struct, eq=False):
     Attributes:
         body: The operation.
         decode: Decodes the answer.
-        mode: ``READ``, ``CHANGE``, ``BEAT`` or ``NOTICE``.
+        mode: ``READ``, ``CHANGE``, ``NO_RETRY`` or ``NOTICE``.
         sink: Receives the answer.
         stream: The stream that it opens.
         limit: Its timeout in seconds; None for the deadline of the retry policy.
@@ -181,7 +187,7 @@ class Sink:
         """Ignore the failure."""
 
 
-NOBODY = Sink()
+DISCARD = Sink()
 
 
 class RenewalSink(Sink):

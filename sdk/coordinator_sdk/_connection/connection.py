@@ -14,11 +14,11 @@ from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthentic
 from ..protocol.cluster import ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from .authentication import Authentication
-from .calls import BEAT, NOBODY, PendingCall, Sink, UncancellableSink, call_for
+from .calls import DISCARD, NO_RETRY, PendingCall, Sink, UncancellableSink, call_for
 from .clock import now
 from .conversation import NEVER, Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
-from .events import Journal, Outage
+from .events import EventReporter, Outage
 from .framing import frame
 from .heartbeat import Heartbeat
 from .leader_search import Leaderless, LeaderSearch
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
 
     from ..protocol.requests import BaseRequest, PassingRequest, RepeatableRequest
     from .client_stream import ClientStream
-    from .identity import Prover
-    from .tls import Trust
+    from .identity import CredentialProvider
+    from .tls import TlsContexts
 
 __all__ = ["ClusterConnection", "now"]
 
@@ -56,9 +56,9 @@ class ClusterConnection(LoopBound):
         conversation: Pending calls and open streams.
         renewals: The leases kept alive.
         heartbeat: Renews the leases, polls for local copies, and tests the member.
-        trust: The TLS settings.
-        prover: The client's credential.
-        journal: Receives the client's events.
+        tls_contexts: Provides the SSL context for each endpoint.
+        credentials: The client's credential.
+        reporter: Receives the client's events.
         hello: The last answer to a greeting.
         policy: The retry policy.
         connector: Makes the connection attempts.
@@ -71,9 +71,9 @@ class ClusterConnection(LoopBound):
         endpoints: Sequence[Endpoint],
         policy: RetryPolicy,
         connect_timeout: float,
-        trust: Trust,
-        prover: Prover,
-        journal: Journal,
+        tls_contexts: TlsContexts,
+        credentials: CredentialProvider,
+        reporter: EventReporter,
         spread: Spread,
     ) -> None:
         super().__init__()
@@ -85,18 +85,18 @@ class ClusterConnection(LoopBound):
         self.policy = policy
         self._connect_timeout = connect_timeout or CONNECT_SECONDS
         self.waits_for_cluster: bool = connect_timeout > 0
-        self.trust = trust
-        self.prover = prover
-        self._authentication = Authentication(prover, self.conversation, policy, self.wake)
-        self.journal = journal
-        self._outage = Outage(journal)
+        self.tls_contexts = tls_contexts
+        self.credentials = credentials
+        self._authentication = Authentication(credentials, self.conversation, policy, self.wake)
+        self.reporter = reporter
+        self._outage = Outage(reporter)
         self.standby = Standby(self, self._rotation, spread)
         self.connector = Connector(
             self, self._rotation, self._authentication, self._outage, self._connect_timeout
         )
         backoff = self.connector.backoff
         self._leader_search = LeaderSearch(
-            self._rotation, self.standby, policy, backoff, self._reconnect_to, journal
+            self._rotation, self.standby, policy, backoff, self._reconnect_to, reporter
         )
         self.conversation.no_leader = self._leader_search.no_leader_error
         self.conversation.give_up = self._leader_search.give_up_error
@@ -162,7 +162,7 @@ class ClusterConnection(LoopBound):
     ) -> asyncio.Future[T]:
         """Like `call`, but fail instead of resending if the connection breaks."""
         future: asyncio.Future[T] = self.loop.create_future()
-        self.submit(PendingCall(body, body.decode_answer, BEAT, future, None, limit))
+        self.submit(PendingCall(body, body.decode_answer, mode=NO_RETRY, sink=future, limit=limit))
         return future
 
     def call_uncancellable(
@@ -187,7 +187,7 @@ class ClusterConnection(LoopBound):
 
     def send_and_forget(self, body: BaseRequest[Any], limit: float | None = None) -> None:
         """Send a request, and discard its answer; a release needs `release_in_background`."""
-        self.send_if_open(body, NOBODY, limit)
+        self.send_if_open(body, DISCARD, limit)
 
     def send_if_open(self, body: BaseRequest[Any], sink: Sink, limit: float | None) -> None:
         """Send a request, unless the client is closed or was never started."""

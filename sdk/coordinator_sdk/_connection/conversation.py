@@ -11,7 +11,7 @@ What a broken connection does to pending requests:
   cluster has forgotten the client, it fails with `OutcomeUnknown`.
 - A *read* is sent again.
 - A *stream* is opened again at its resume point.
-- A *beat* (keepalive, greeting) fails: its caller sends a new one.
+- A ``NO_RETRY`` call (keepalive, greeting) fails: its caller sends a new one.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ from ..protocol.frames import Failure, Header, Item, Part, Result
 from ..protocol.frames import Stream as StreamItem
 from ..protocol.kv import Cancel, Credit
 from .calls import (
-    BEAT,
     CHANGE,
-    NOBODY,
+    DISCARD,
+    NO_RETRY,
     NOTICE,
     READ,
     AnswerSink,
@@ -194,7 +194,7 @@ class Conversation:
             call.fail(unknown_if_in_doubt(call, error))
 
     def _notice(self, body: Struct) -> None:
-        self.queue.append(PendingCall(body, decode_nothing, NOTICE, NOBODY))
+        self.queue.append(PendingCall(body, decode_nothing, NOTICE, DISCARD))
 
     def _opening(self, stream: ClientStream[Any], limit: float | None) -> PendingCall:
         return PendingCall(_UNSENT, stream.decode, stream.mode, stream, stream, limit)
@@ -406,7 +406,7 @@ class Conversation:
         batch.append((call.id, call.body))
 
     def _take_reads(self, batch: list[tuple[int, Struct]], now: float) -> int:
-        """Let reads, beats and notices overtake large changes; return the batch's size limit."""
+        """Let calls of other modes overtake large changes; return the batch's size limit."""
         self._batch_limit = min(2 * self._batch_limit, BATCH_REQUESTS_MAX)
         self.is_batch_limited = self._batch_limit < BATCH_REQUESTS_MAX
         waiting = list(self.queue)
@@ -430,7 +430,7 @@ class Conversation:
         for id, body in reversed(batch[count:]):
             call = self._calls.get(id)
             if call is None:  # Notices are not tracked.
-                self.queue.appendleft(PendingCall(body, decode_nothing, NOTICE, NOBODY))
+                self.queue.appendleft(PendingCall(body, decode_nothing, NOTICE, DISCARD))
                 continue
             if id < self._taken_from:  # The call was sent on another connection, or deferred.
                 to_resend.append(call)
@@ -494,7 +494,7 @@ class Conversation:
         )
         calls = [
             *([] if proof is None else [proof]),
-            PendingCall(hello, hello.decode_answer, BEAT, sink, None, NEVER),
+            PendingCall(hello, hello.decode_answer, mode=NO_RETRY, sink=sink, limit=NEVER),
         ]
         for call in calls:
             call.id = self._next_id
@@ -576,7 +576,7 @@ class Conversation:
         self.greeted = False
         self.last_error = error
         for call in list(self._calls.values()):
-            if call.mode == BEAT:
+            if call.mode == NO_RETRY:
                 del self._calls[call.id]
                 call.fail(ConnectionLost(f"the connection broke: {error}"))
             elif call.mode == READ and (call.stream is not None or call.sink.done()):
@@ -645,7 +645,7 @@ class Conversation:
         is_stuck = False
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
-            if call.mode != BEAT and now - max(call.sent_at, self._greeted_at) >= limit:
+            if call.mode != NO_RETRY and now - max(call.sent_at, self._greeted_at) >= limit:
                 call.moves += 1
                 is_stuck = True
         return is_stuck

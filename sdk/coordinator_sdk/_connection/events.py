@@ -99,7 +99,7 @@ class Telemetry(Protocol):
         """Record a client event."""
 
 
-class Journal:
+class EventReporter:
     """Logs the events of one client, and passes them to its callback and telemetry.
 
     Args:
@@ -177,17 +177,17 @@ class Outage:
     """Reports an outage once, however many connection attempts fail. Pure.
 
     Args:
-        journal: Receives the reports.
+        reporter: Receives the reports.
 
     Attributes:
         last_errors: The last error of each endpoint during this outage.
         is_awaited: Whether the program is waiting in `connect`, which raises the errors itself.
     """
 
-    def __init__(self, journal: Journal) -> None:
+    def __init__(self, reporter: EventReporter) -> None:
         self.last_errors: dict[str, Exception] = {}
         self.is_awaited = False
-        self._journal = journal
+        self._reporter = reporter
         self._since = 0.0
         self._url = ""
         """The endpoint that the client was connected to last."""
@@ -225,7 +225,7 @@ class Outage:
         if is_long and not self._is_unreachable and self.last_errors.keys() >= set(urls):
             self._is_unreachable = self._report_connect = True
             answers = [f"{url}: {_text_of(self.last_errors[url])}" for url in urls]
-            self._journal.report(
+            self._reporter.report(
                 "unreachable",
                 f"no coordinator can be reached; still trying ({_listed(answers, '; ')})",
                 endpoints=[*urls],
@@ -240,7 +240,7 @@ class Outage:
         self._report_refusals()
         if self._report_connect:
             after = f" after {seconds:.1f} s" if self._since else ""
-            self._journal.report(
+            self._reporter.report(
                 "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
             )
         self.last_errors.clear()
@@ -255,13 +255,13 @@ class Outage:
             self._reason = ""
             self._report_connect = True
             text = f"the connection to {self._url} was lost: {reason}"
-            self._journal.report("disconnected", text, endpoint=self._url, reason=reason)
+            self._reporter.report("disconnected", text, endpoint=self._url, reason=reason)
 
     def _report_refusals(self) -> None:
         for url, text in self._refusals.items():
             if url not in self._refusals_reported:
                 self._refusals_reported.add(url)
-                self._journal.report("refused", text, endpoint=url)
+                self._reporter.report("refused", text, endpoint=url)
 
 
 def describe_also_lost(titles: Sequence[str]) -> str:

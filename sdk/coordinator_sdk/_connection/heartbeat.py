@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from ..protocol.cluster import Ping
 from ..protocol.kv import LeaseKeepAlive
-from .calls import BEAT, NOBODY, PendingCall, RenewalSink, decode_nothing
+from .calls import DISCARD, NO_RETRY, PendingCall, RenewalSink, decode_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -144,12 +144,12 @@ class Heartbeat:
         ping_at = max(suspect_at, self._asked_at + min(ANSWER_SECONDS, quiet / 5))
         return ping_at, ping_at - suspect_at
 
-    def _ping(self, at: float, patience: float) -> None:
+    def _ping(self, at: float, timeout: float) -> None:
         if self.is_indirect:  # The balancer may choose this member again, which takes time.
-            patience = min(patience, max(self._renewals.failover_at() - at, patience / 2))
+            timeout = min(timeout, max(self._renewals.failover_at() - at, timeout / 2))
         self._asked_at = self._asked_at or at
-        self._leave_at = at + patience
-        ping = PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, 2 * patience)
+        self._leave_at = at + timeout
+        ping = PendingCall(Ping(), decode_nothing, mode=NO_RETRY, sink=DISCARD, limit=2 * timeout)
         self._conversation.submit(ping)
 
     def _renew(self, at: float, ahead: float) -> None:
@@ -160,6 +160,6 @@ class Heartbeat:
             sink = RenewalSink(renewals, leases, self._now)
             body = LeaseKeepAlive(leases)
             limit = (renewals.shortest_ttl() or 0.0) / 2
-            sink.call = PendingCall(body, body.decode_answer, BEAT, sink, None, limit)
+            sink.call = PendingCall(body, body.decode_answer, mode=NO_RETRY, sink=sink, limit=limit)
             self._conversation.submit(sink.call)
             self._last_renewal = sink

@@ -64,7 +64,7 @@ class _SharedCredential:
         self.next_password = ""
 
 
-class Prover:
+class CredentialProvider:
     """Builds the requests that authenticate the client, and caches its token.
 
     Attributes:
@@ -82,8 +82,8 @@ class Prover:
         self._renew_at = self._expires_at = NEVER
         self.is_anonymous: bool = False
 
-    def share_credential(self, other: Prover) -> None:
-        """Follow the password changes of another prover, if it was given the same credential."""
+    def share_credential(self, other: CredentialProvider) -> None:
+        """Follow the password changes of another provider, if it was given the same credential."""
         if self._credential.given == other._credential.given:
             self._credential = other._credential
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from .endpoints import Endpoint, RetryPolicy, Rotation
-    from .events import Journal
+    from .events import EventReporter
     from .standby import Standby
 
 ANSWER_SECONDS_MAX = 1.0
@@ -59,7 +59,7 @@ class LeaderSearch:
         policy: Its ``patience`` decides when calls fail early.
         pause: Returns the seconds to wait after a round.
         go_to: Connects to another endpoint.
-        journal: Receives the ``leaderless`` and ``leader_found`` events.
+        reporter: Receives the ``leaderless`` and ``leader_found`` events.
 
     Attributes:
         since: When the current member last had a leader; 0 while it has one.
@@ -73,7 +73,7 @@ class LeaderSearch:
         policy: RetryPolicy,
         pause: Callable[[int], float],
         go_to: Callable[[Endpoint], None],
-        journal: Journal,
+        reporter: EventReporter,
     ) -> None:
         self.since = 0.0
         self._rotation = rotation
@@ -81,7 +81,7 @@ class LeaderSearch:
         self._policy = policy
         self._pause = pause
         self._go_to = go_to
-        self._journal = journal
+        self._reporter = reporter
         self._answers: dict[str, str] = {}
         self.rounds = 0
         self._has_seen_leader = False
@@ -113,7 +113,7 @@ class LeaderSearch:
         self.pause()
         if self.rounds:
             url = self._rotation.current().url
-            self._journal.report(
+            self._reporter.report(
                 "leader_found",
                 f"{url} has a leader again: resuming watches and writes",
                 endpoint=url,
@@ -166,7 +166,7 @@ class LeaderSearch:
             self.rounds += 1
             if self.rounds == 1:
                 members = self._members()
-                self._journal.report(
+                self._reporter.report(
                     "leaderless",
                     f"no leader: {_listed(members)}. Watches and writes are paused; reads with "
                     "serializable=True are still answered",

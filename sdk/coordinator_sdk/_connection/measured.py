@@ -54,7 +54,7 @@ class MeasuredConnection(ClusterConnection):
     def _begin_operation(self, body: BaseRequest[Any]) -> EndCallbacks:
         operation = str(body.__struct_config__.tag)
         ends: list[Callable[[BaseException | None], object]] = []
-        for telemetry in self.journal.telemetry:
+        for telemetry in self.reporter.telemetry:
             try:
                 ends.append(telemetry.begin(operation))
             except Exception:

@@ -31,10 +31,10 @@ if TYPE_CHECKING:
     from .conversation import Conversation
     from .endpoints import Endpoint, RetryPolicy, Rotation
     from .events import Outage
-    from .identity import Proof, Prover
+    from .identity import CredentialProvider, Proof
     from .renewal import LeaseRenewals
     from .standby import Standby
-    from .tls import Trust
+    from .tls import TlsContexts
     from .websocket import WebSocket
 
 PATIENCE_SECONDS_MIN: Final = 0.5
@@ -52,8 +52,8 @@ class Connection(Protocol):
     conversation: Conversation
     renewals: LeaseRenewals
     policy: RetryPolicy
-    trust: Trust
-    prover: Prover
+    tls_contexts: TlsContexts
+    credentials: CredentialProvider
     standby: Standby
 
     def new_socket(self, endpoint: Endpoint) -> WebSocket:
@@ -158,8 +158,8 @@ class Connector:
             if is_recent or len(attempts) >= self._rotation.attempts_max(endpoint):
                 return attempts[-1]
         try:
-            self._connection.trust.context(endpoint)
-            proof = await self._connection.prover.proof(now())
+            self._connection.tls_contexts.context(endpoint)
+            proof = await self._connection.credentials.proof(now())
         except _FAILURES as error:
             if not winner.done():
                 self._record_failure(endpoint, error)
@@ -208,7 +208,7 @@ class Connector:
         self, endpoint: Endpoint, proof: Proof | None, winner: asyncio.Future[WebSocket]
     ) -> None:
         """Connect to an endpoint and exchange greetings; on success, end the other attempts."""
-        trust = self._connection.trust
+        tls_contexts = self._connection.tls_contexts
         standby = self._connection.standby.promote(endpoint)
         socket = standby or self._connection.new_socket(endpoint)
         self.sockets.add(socket)
@@ -219,7 +219,9 @@ class Connector:
             if standby is None:
                 limit = handshake_limit(endpoint, is_standby=False)
                 async with limit, asyncio.timeout(seconds):
-                    await socket.dial(trust.context(endpoint), trust.name(endpoint), share)
+                    await socket.dial(
+                        tls_contexts.context(endpoint), tls_contexts.name(endpoint), share
+                    )
                     limit.advanced_at = now()
             async with self.timeouts.after(seconds):
                 result = await self._authentication.introduce(socket, proof, self.timeouts)

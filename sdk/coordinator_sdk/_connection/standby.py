@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
     from .conversation import Conversation
     from .endpoints import Endpoint, Rotation
-    from .identity import Prover
-    from .tls import Trust
+    from .identity import CredentialProvider
+    from .tls import TlsContexts
     from .websocket import WebSocket
 
 Spread = Literal["given", "all", "none"]
@@ -55,8 +55,8 @@ class Connection(Protocol):
     """What `Standby` needs of the connection that it works for."""
 
     conversation: Conversation
-    trust: Trust
-    prover: Prover
+    tls_contexts: TlsContexts
+    credentials: CredentialProvider
 
     def new_socket(self, endpoint: Endpoint) -> WebSocket:
         """Return a socket for an attempt."""
@@ -91,7 +91,7 @@ class _StandbySocket:
         """
         if self._answer is None or self._answer.done():
             self._answer = asyncio.get_running_loop().create_future()
-            token = self._connection.prover.token
+            token = self._connection.credentials.token
             proof: list[tuple[int, Struct]] = [(_PROOF_ID, Reauthenticate(token))] if token else []
             hello = Hello(cluster=self._connection.conversation.cluster, features=[STANDBY])
             self.socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
@@ -248,13 +248,15 @@ class Standby:
         """
         new = _StandbySocket(self._connection, endpoint)
         self._opening.add(new)
-        trust = self._connection.trust
+        tls_contexts = self._connection.tls_contexts
         limit = handshake_limit(endpoint, is_standby=not is_urgent)
         try:
             async with asyncio.timeout(ATTEMPT_SECONDS_MAX) as timeout, limit:
                 # Otherwise, a handshake that has waited long would be abandoned halfway.
                 timeout.reschedule(asyncio.get_running_loop().time() + ATTEMPT_SECONDS_MAX)
-                await new.socket.dial(trust.context(endpoint), trust.name(endpoint), TCP_SECONDS)
+                await new.socket.dial(
+                    tls_contexts.context(endpoint), tls_contexts.name(endpoint), TCP_SECONDS
+                )
                 result = await new.greet()
             if result is None:
                 raise new.failure

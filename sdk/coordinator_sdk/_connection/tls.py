@@ -68,7 +68,7 @@ def handshake_limit(endpoint: Endpoint, *, is_standby: bool) -> HandshakeLimit:
     )
 
 
-class Trust:
+class TlsContexts:
     """Builds the SSL context from a client's `TLS`, and again whenever a file has changed."""
 
     def __init__(self, tls: TLS | None) -> None:

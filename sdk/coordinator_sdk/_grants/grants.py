@@ -527,7 +527,7 @@ class Grant(Held, WarnsIfUnused):
         # A lost session reports all its losses together.
         if self._session.state != LOST and self._title:
             text = f"{self._title} was revoked: {reason}"
-            self._link.journal.report("taken_away", text, lost=[self._title], reason=reason)
+            self._link.reporter.report("taken_away", text, lost=[self._title], reason=reason)
         if self._body is not None:
             self._body.cancel(f"{self._full_name} was lost: {reason}")
 

@@ -6,7 +6,7 @@ import math
 import random
 from typing import TYPE_CHECKING, Final
 
-from .._connection.calls import BEAT, PendingCall, Sink, decode_nothing
+from .._connection.calls import NO_RETRY, PendingCall, Sink, decode_nothing
 from .._connection.clock import now
 from ..errors import ConnectionLost, CoordinatorError, UpgradeNeeded
 from ..protocol.cluster import JOINT_PROGRESS
@@ -104,7 +104,9 @@ class PeriodicPoll:
             return
         sink = _Answers(self, len(requests), at - self._staleness_ms / 1000)
         for request in requests:
-            call = PendingCall(request, decode_nothing, BEAT, sink, None, self._interval)
+            call = PendingCall(
+                request, decode_nothing, mode=NO_RETRY, sink=sink, limit=self._interval
+            )
             self._link.conversation.submit(call)
 
     def report(self, confirmed_at: float | None) -> None:

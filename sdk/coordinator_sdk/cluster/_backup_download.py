@@ -63,8 +63,11 @@ class Download:
 
     def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
         self._endpoint = endpoint = link.endpoint
-        self._context, self._name = link.trust.context(endpoint), link.trust.name(endpoint)
-        self._headers = dict(link.prover.headers())
+        self._context, self._name = (
+            link.tls_contexts.context(endpoint),
+            link.tls_contexts.name(endpoint),
+        )
+        self._headers = dict(link.credentials.headers())
         self._cluster = link.conversation.cluster
         self._progress = progress
         self._is_stopped = threading.Event()

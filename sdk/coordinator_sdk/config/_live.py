@@ -58,7 +58,7 @@ class LiveConfig(Generic[T]):
         self.revision: int = 0
         self.on_trial: bool = False
         self.error: CoordinatorError | None = None
-        self._journal = client._journal
+        self._reporter = client._reporter
         self._keys = keys
         self._model = model
         self._instance = instance
@@ -203,7 +203,7 @@ class LiveConfig(Generic[T]):
         if value is None:
             raise error or NotFound(f"{why}, and {self._model.name} has fields without defaults")
         self.value, self._document = value, {}
-        self._journal.report(
+        self._reporter.report(
             "config_defaults", f"{why}: the defaults of {self._model.name} apply", config=name
         )
 
@@ -313,7 +313,7 @@ class LiveConfig(Generic[T]):
     def _report_change(self, fields: list[str]) -> None:
         trial = ", on trial" if self.on_trial else ""
         what = f"{', '.join(fields)} changed" if fields else "the latest version is valid again"
-        self._journal.report(
+        self._reporter.report(
             "config_changed",
             f"config {self._keys.name!r} is at revision {self.revision}{trial}: {what}",
             config=self._keys.name,
@@ -323,7 +323,7 @@ class LiveConfig(Generic[T]):
 
     def _report_refusal(self, error: CoordinatorError) -> None:
         kept = f"revision {self.revision}" if self.revision else "the defaults"
-        self._journal.report(
+        self._reporter.report(
             "config_refused",
             f"{error}; keeping {kept}",
             config=self._keys.name,

@@ -227,7 +227,7 @@ class Registration(WarnsIfUnused):
         return f"{self.service}/{self.instance}"
 
     def _report(self, kind: EventKind, message: str, **facts: str) -> None:
-        self._link.journal.report(
+        self._link.reporter.report(
             kind, message, service=self.service, instance=self.instance, **facts
         )
 

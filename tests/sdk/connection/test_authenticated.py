@@ -74,7 +74,7 @@ class Tokens:
         self.seen: set[str] = set()
 
     def more_than(self, number: int) -> bool:
-        self.seen.add(self._client._link.prover.token)
+        self.seen.add(self._client._link.credentials.token)
         return len(self.seen) > number
 
 

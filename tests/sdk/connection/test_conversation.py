@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Raw
 
-from coordinator_sdk._connection.calls import BEAT, PendingCall, decode_nothing
+from coordinator_sdk._connection.calls import NO_RETRY, PendingCall, decode_nothing
 from coordinator_sdk._connection.client_stream import ClientStream
 from coordinator_sdk._connection.conversation import BATCH_REQUESTS_MAX, STUCK_SECONDS
 from coordinator_sdk._connection.endpoints import RetryPolicy
@@ -130,7 +130,7 @@ def test_large_requests_wait_for_frames_of_their_own(wire: Wire) -> None:
         return [type(request.body) for request in requests]
 
     assert set(send()) == {kv.Put}
-    wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, BEAT, beat))
+    wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, NO_RETRY, beat))
     wire.get()
     assert send()[:2] == [cluster.Ping, kv.Range]
     wire.disconnect()
@@ -273,7 +273,7 @@ def test_an_overdue_call_reports_what_is_known_of_it() -> None:
 def test_keepalives_fail_with_their_connection(wire: Wire) -> None:
     """Keepalives are not resent on a new connection: a late one would give a wrong deadline."""
     answer = Answer()
-    wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, BEAT, answer))
+    wire.session.submit(PendingCall(cluster.Ping(), decode_nothing, NO_RETRY, answer))
     wire.send()
     wire.disconnect()
     assert isinstance(answer.error, ConnectionLost)

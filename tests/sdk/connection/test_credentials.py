@@ -24,7 +24,7 @@ from coordinator_sdk import (
     Token,
     Unauthenticated,
 )
-from coordinator_sdk._connection.identity import Prover
+from coordinator_sdk._connection.identity import CredentialProvider
 from coordinator_sdk.credentials import Credential, credential_of, tls_of
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol import auth, cluster
@@ -134,12 +134,12 @@ async def test_token_renewal_disturbs_no_lock_or_watch(guarded: FakeServer) -> N
 def test_token_renewal_is_early_and_jittered() -> None:
     """A token is renewed after half to three quarters of its life, by the member's clock."""
     for random, wanted in ((0.0, 150.0), (1.0, 225.0)):
-        prover = Prover(ADA, lambda random=random: random)  # type: ignore[misc]
+        credentials = CredentialProvider(ADA, lambda random=random: random)  # type: ignore[misc]
         login = auth.LoginResult("t", "ada", 301_000, 1, 1_000)
-        prover.accepted(auth.Login("ada", SECRET), login, 1000.0)
-        assert prover.next_at() == 1000.0 + wanted
-        assert not prover.is_due(1000.0 + wanted - 1)
-        assert prover.is_due(1000.0 + wanted)
+        credentials.accepted(auth.Login("ada", SECRET), login, 1000.0)
+        assert credentials.next_at() == 1000.0 + wanted
+        assert not credentials.is_due(1000.0 + wanted - 1)
+        assert credentials.is_due(1000.0 + wanted)
 
 
 def crowded(gate: Gate, until: int) -> Any:

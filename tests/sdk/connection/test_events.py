@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import Client, ClientEvent, InvalidRequest, RetryPolicy
-from coordinator_sdk._connection.events import Journal, Outage
+from coordinator_sdk._connection.events import EventReporter, Outage
 from coordinator_sdk.sync import Client as SyncClient
 from tests.sdk.server import FakeServer
 
@@ -50,7 +50,7 @@ def log(caplog: pytest.LogCaptureFixture) -> Callable[[], list[tuple[str, str]]]
 
 def test_an_outage_logs_only_a_few_lines(log: Callable[[], list[tuple[str, str]]]) -> None:
     """A five-minute outage is logged with its cause and duration, not with one line per attempt."""
-    outage = Outage(Journal())
+    outage = Outage(EventReporter())
     outage.end(URLS[0], 10.0)
     outage.begin(ConnectionResetError("reset"), 20.0, is_move=False)
     for number in range(1000):
@@ -73,7 +73,7 @@ def test_an_outage_logs_only_a_few_lines(log: Callable[[], list[tuple[str, str]]
 
 def test_a_move_to_another_member_is_not_logged(log: Callable[[], list[tuple[str, str]]]) -> None:
     """A move to another member is logged only if that member does not answer."""
-    outage = Outage(Journal())
+    outage = Outage(EventReporter())
     outage.end(URLS[0], 10.0)
     outage.begin(ConnectionResetError("it has no leader"), 20.0, is_move=True)
     outage.end(URLS[1], 20.1)
@@ -88,7 +88,7 @@ def test_a_move_to_another_member_is_not_logged(log: Callable[[], list[tuple[str
 def test_a_refusing_endpoint_is_logged_once(log: Callable[[], list[tuple[str, str]]]) -> None:
     """A bad certificate is logged once per outage of its endpoint, even if another one serves; a
     program that waits for the first connection gets only the error."""
-    outage = Outage(Journal())
+    outage = Outage(EventReporter())
     outage.is_awaited = True
     expired = ConnectionError("http://a:1 shows a certificate that has expired")
     outage.add(URLS[0], expired, 1.0, URLS, is_refusal=True)
@@ -202,9 +202,9 @@ async def test_the_sync_client_delivers_events(
 def test_warnings_show_without_logging_setup() -> None:
     """A program that has not set up logging shows the warnings, and only these."""
     program = (
-        "from coordinator_sdk._connection.events import Journal; "
-        "Journal().report('connected', 'all is well'); "
-        "Journal().report('session_lost', 'it is gone')"
+        "from coordinator_sdk._connection.events import EventReporter; "
+        "EventReporter().report('connected', 'all is well'); "
+        "EventReporter().report('session_lost', 'it is gone')"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "it is gone\n")

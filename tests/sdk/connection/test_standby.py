@@ -150,7 +150,7 @@ def test_a_client_that_always_has_a_call_in_flight_moves_without_resending_one()
 @virtual
 def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pytest.MonkeyPatch):
     """Handshakes that a frozen member never answers do not keep clients from the other members."""
-    monkeypatch.setattr(tls.Trust, "context", lambda trust, endpoint: None)
+    monkeypatch.setattr(tls.TlsContexts, "context", lambda tls_contexts, endpoint: None)
 
     async def scene(members: list[Member]) -> None:
         for member in members:
@@ -173,7 +173,7 @@ def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pyte
 
 @virtual
 def test_a_client_that_waits_for_its_turn_does_not_queue_elsewhere(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(tls.Trust, "context", lambda trust, endpoint: None)
+    monkeypatch.setattr(tls.TlsContexts, "context", lambda tls_contexts, endpoint: None)
 
     async def scene(members: list[Member]) -> None:
         for member in members:

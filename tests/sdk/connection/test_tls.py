@@ -13,7 +13,7 @@ import pytest
 
 from coordinator_sdk import TLS, Client, ConnectFailed, InvalidRequest
 from coordinator_sdk._connection.endpoints import parse_endpoint
-from coordinator_sdk._connection.tls import Trust, explain_tls_error
+from coordinator_sdk._connection.tls import TlsContexts, explain_tls_error
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
 from tests.support.certificates import Authority
@@ -193,31 +193,34 @@ def test_files_may_change_while_they_are_read(
     cert, key = authority.issue("client")
     for path in (authority.file, cert, key):
         os.utime(path, (1, 1))
-    trust, make = Trust(TLS(ca=authority.file, cert=cert, key=key)), Trust._make_context
+    tls_contexts, make = (
+        TlsContexts(TLS(ca=authority.file, cert=cert, key=key)),
+        TlsContexts._make_context,
+    )
 
-    def replaced_first(trust: Trust) -> ssl.SSLContext:
+    def replaced_first(tls_contexts: TlsContexts) -> ssl.SSLContext:
         os.replace(authority.issue("later")[0], cert)
-        return make(trust)
+        return make(tls_contexts)
 
-    monkeypatch.setattr(Trust, "_make_context", replaced_first)
+    monkeypatch.setattr(TlsContexts, "_make_context", replaced_first)
     with pytest.raises(ConnectFailed, match="does not match the private key"):
-        trust.context(parse_endpoint("https://localhost:1"))
+        tls_contexts.context(parse_endpoint("https://localhost:1"))
 
 
 def test_the_context_is_made_once(authority: Authority) -> None:
     """As long as no file changes there is one context; a broken file does not replace it."""
     cert, key = authority.issue("client")
-    trust = Trust(TLS(ca=authority.file, cert=cert, key=key))
-    assert trust.context(parse_endpoint("http://localhost:1")) is None
-    first = trust.context(SECURE)
-    assert trust.context(SECURE) is first
+    tls_contexts = TlsContexts(TLS(ca=authority.file, cert=cert, key=key))
+    assert tls_contexts.context(parse_endpoint("http://localhost:1")) is None
+    first = tls_contexts.context(SECURE)
+    assert tls_contexts.context(SECURE) is first
     os.replace(authority.issue("another")[0], cert)
-    assert trust.context(SECURE) is first, "half of the files are new"
+    assert tls_contexts.context(SECURE) is first, "half of the files are new"
     os.replace(authority.folder / "another.key", key)
-    second = trust.context(SECURE)
+    second = tls_contexts.context(SECURE)
     assert second is not first
     Path(key).unlink()
-    assert trust.context(SECURE) is second
+    assert tls_contexts.context(SECURE) is second
 
 
 def test_the_system_trust_store_is_the_default(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -226,7 +229,7 @@ def test_the_system_trust_store_is_the_default(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(
         ssl.SSLContext, "load_default_certs", lambda self, purpose: loaded.append(self)
     )
-    context = Trust(None).context(SECURE)
+    context = TlsContexts(None).context(SECURE)
     assert loaded == [context]
     assert context is not None
     assert context.verify_mode is ssl.CERT_REQUIRED

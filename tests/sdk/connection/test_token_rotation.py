@@ -3,32 +3,36 @@
 from __future__ import annotations
 
 from coordinator_sdk import Token, Unauthenticated
-from coordinator_sdk._connection.identity import Prover
+from coordinator_sdk._connection.identity import CredentialProvider
 from coordinator_sdk.protocol.auth import Identity, Reauthenticate
 
 LIFE = 600
 
 
-def accept_old_token(prover: Prover, at: float) -> None:
+def accept_old_token(credentials: CredentialProvider, at: float) -> None:
     identity = Identity("pod", expires_ms=1 + LIFE * 1000, clock_ms=1 + int(at * 1000))
-    prover.accepted(Reauthenticate("old"), identity, at)
+    credentials.accepted(Reauthenticate("old"), identity, at)
 
 
 def test_an_unchanged_token_is_checked_again_without_a_busy_loop() -> None:
     """The checks are few, and some of them fall after a kubelet's rotation, before the expiry."""
-    prover, at, checks = Prover(Token(lambda: "old"), lambda: 0), 0.0, list[float]()
+    credentials, at, checks = (
+        CredentialProvider(Token(lambda: "old"), lambda: 0),
+        0.0,
+        list[float](),
+    )
     while at < LIFE and len(checks) < 100:
-        accept_old_token(prover, at)
-        checks.append(at := prover.next_at() or 0)
+        accept_old_token(credentials, at)
+        checks.append(at := credentials.next_at() or 0)
     assert len(checks) < 40
     assert sum(0.8 * LIFE < at < LIFE for at in checks) > 5
 
 
 def test_a_refused_new_token_is_retried_while_the_old_one_lasts() -> None:
     """A member may not know the issuer's new key yet; without a retry, watches would end."""
-    prover = Prover(Token(lambda: "new"), lambda: 0)
-    accept_old_token(prover, 0)
-    prover.postpone(LIFE - 1, Unauthenticated("refused"))
-    assert prover.next_at() == LIFE - 1
-    prover.postpone(2 * LIFE, Unauthenticated("refused"))
-    assert prover.next_at() is None
+    credentials = CredentialProvider(Token(lambda: "new"), lambda: 0)
+    accept_old_token(credentials, 0)
+    credentials.postpone(LIFE - 1, Unauthenticated("refused"))
+    assert credentials.next_at() == LIFE - 1
+    credentials.postpone(2 * LIFE, Unauthenticated("refused"))
+    assert credentials.next_at() is None
