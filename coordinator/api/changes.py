@@ -158,7 +158,7 @@ class ChangeStream:
                 self._is_watching = False
                 self._fail_compacted(item.compact_revision)
         except Exception as error:
-            self._connection.break_off([self._id], error)
+            self._connection.fail_streams([self._id], error)
 
     def _send_changes(self, batch: EncodedBatch, events: list[Event], revision: int) -> None:
         """Send an item for each revision; it is built once for all streams that get the batch."""

@@ -288,7 +288,7 @@ class Connection(Responder):
         self.node.traffic.count_failure(failure)
         self._fail(id, for_client(failure))
 
-    def break_off(self, ids: Sequence[int], error: Exception) -> None:
+    def fail_streams(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""
         request = self.requests.get(ids[0]) if ids else None
         subject = Subject.of_request(self.node.machine.domain_of.get(type(request), ""), request)
@@ -517,7 +517,7 @@ class WatchSink:
         try:
             connection.deliver(ids, revision, batch.encoded(codec.name, codec.encode_value))
         except Exception as error:
-            connection.break_off(ids, error)
+            connection.fail_streams(ids, error)
         if type(batch.item) is WatchCancelled:
             for id in ids:
                 connection.close_stream(id)

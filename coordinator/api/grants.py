@@ -113,7 +113,7 @@ class TicketFollower:
         try:
             self.send_state()
         except Exception as error:
-            self.connection.break_off([self.id], error)
+            self.connection.fail_streams([self.id], error)
 
     def cancel(self) -> None:
         """End the stream; the ticket is not changed."""

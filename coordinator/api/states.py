@@ -66,7 +66,7 @@ class StateFollower:
                 self.open()
             self.send_state()
         except Exception as error:
-            self.connection.break_off([self.id], error)
+            self.connection.fail_streams([self.id], error)
 
     def send_state(self) -> None:
         """Send the state if it has changed, once the client has read the last one."""

@@ -38,7 +38,7 @@ class StreamedAnswer(Protocol):
     def stop(self, error: CoordinatorError) -> None:
         """End the response with an error."""
 
-    def stand_still(self, leaderless_ms: int) -> None:
+    def report_no_leader(self, leaderless_ms: int) -> None:
         """Report how long there has been no leader; 0 when there is one again."""
 
 
@@ -124,7 +124,7 @@ class Serving:
         """
         self._notify_all(_report_lost_leader)
         for stream in list(self.http_streams):
-            stream.stand_still(self.node.cluster.leader_watch.leaderless_ms)
+            stream.report_no_leader(self.node.cluster.leader_watch.leaderless_ms)
 
     def _on_refusal(self, error: CoordinatorError) -> None:
         """Disconnect all clients, as this member's state differs from the others'."""
@@ -136,7 +136,7 @@ class Serving:
     def _on_leader_found(self) -> None:
         """Notify the remaining clients that there is a leader again."""
         for stream in list(self.http_streams):
-            stream.stand_still(0)
+            stream.report_no_leader(0)
         self._notify_all(lambda websocket: websocket.announce())
 
     def _notify_all(self, notify: Callable[[WebSocketConnection], None]) -> None:

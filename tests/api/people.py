@@ -80,7 +80,7 @@ class Person(Connection):
         """The member stops."""
         self.end()
 
-    def stand_still(self, leaderless_ms: int) -> None:
+    def report_no_leader(self, leaderless_ms: int) -> None:
         """There is no leader, or there is one again."""
 
     def leave(self) -> None:

@@ -86,7 +86,7 @@ class HttpStream(Connection):
             self.error = error
         self._wake.set()
 
-    def stand_still(self, leaderless_ms: int) -> None:
+    def report_no_leader(self, leaderless_ms: int) -> None:
         """Send how long there has been no leader; 0 when there is one again."""
         self._queue.append((0, StandsStill(leaderless_ms)))
         self._wake.set()
@@ -174,7 +174,7 @@ async def answer_stream(
         serving.dispatcher.table[type(body)](stream, 1, body)
         await stream.opened
         if age_ms := serving.node.cluster.leader_watch.leaderless_ms:
-            stream.stand_still(age_ms)
+            stream.report_no_leader(age_ms)
     except BaseException:
         serving.forget_stream(stream)
         stream.end()

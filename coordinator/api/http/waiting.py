@@ -59,7 +59,7 @@ class Wait(HttpStream):
         self._result = result
         super().answer(id, revision, result)
 
-    def stand_still(self, leaderless_ms: int) -> None:
+    def report_no_leader(self, leaderless_ms: int) -> None:
         """End the wait if the member has lost the leader."""
         if self.node.cluster.leader_watch.leaderless_ms:
             self.stop(NoLeader("the member has lost the leader"))

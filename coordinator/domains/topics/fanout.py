@@ -93,7 +93,7 @@ class Outlet(Protocol):
             False if it has read all of it; then ``work`` is never called.
         """
 
-    def break_off(self, ids: Sequence[int], error: Exception) -> None:
+    def fail_streams(self, ids: Sequence[int], error: Exception) -> None:
         """Report an unexpected exception, and end the streams ``ids`` with an error."""
 
 
@@ -179,7 +179,7 @@ class LiveSubscription:
         try:
             self._replay_some()
         except Exception as error:  # Skipping the message would leave a silent gap.
-            self.outlet.break_off([self.id], error)
+            self.outlet.fail_streams([self.id], error)
 
     def _replay_some(self) -> None:
         records = self._fanout.records()
@@ -448,7 +448,7 @@ class Fanout:
                 self._flush_audience(audience)
             except Exception as error:
                 for member in list(audience.members):
-                    member.outlet.break_off([member.id], error)
+                    member.outlet.fail_streams([member.id], error)
                     member.cancel()
         if later:
             self._pending += later

@@ -273,7 +273,7 @@ class GatewayCall(Call):
 
     # ------------------------------------------------------------- for the server
 
-    def stand_still(self, leaderless_ms: int) -> None:
+    def report_no_leader(self, leaderless_ms: int) -> None:
         """End a call with the ``hasleader`` header when the member has lost its leader."""
         if leaderless_ms and self._needs_leader:
             self.fail(0, etcd_error(NO_LEADER))

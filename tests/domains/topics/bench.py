@@ -39,7 +39,7 @@ class FakeOutlet:
         self.deliveries: list[tuple[list[int], bytes]] = []
         self.deferred: list[Callable[[], None]] = []
 
-    def break_off(self, ids: Sequence[int], error: Exception) -> None:
+    def fail_streams(self, ids: Sequence[int], error: Exception) -> None:
         raise error
 
     def send(self, ids: Sequence[int], item: Struct) -> None:
