@@ -17,7 +17,11 @@ from coordinator_sdk._connection import standby
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.support import forked, production
 
-pytest_plugins = ["tests.engines.contract.plugin", "tests.support.profile_plugin"]
+pytest_plugins = [
+    "tests.engines.contract.plugin",
+    "tests.support.profile_plugin",
+    "tests.support.skips",
+]
 
 # `ci` gives the same examples on every run; `soak` looks further: HYPOTHESIS_PROFILE=soak.
 settings.register_profile(

@@ -35,7 +35,7 @@ def etcd_program(repository: Path, folder: str = DEBIAN, name: str = "etcd") -> 
     if folder == DEBIAN and name == "etcd" and "ETCD_PROGRAM" in os.environ:
         program = Path(os.environ["ETCD_PROGRAM"])
     if not program.is_file():
-        pytest.skip(f"{program} is not there: make compat-clients")
+        pytest.skip(f"{name} is not installed: make compat-clients")
     return program
 
 

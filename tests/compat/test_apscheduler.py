@@ -22,7 +22,7 @@ def test_only_the_leading_scheduler_runs_jobs(server: CoordinatorProcess, reposi
     folder = Path(os.environ.get("COMPAT_CLIENTS", repository / ".data" / "compat-clients"))
     python = folder / "apscheduler4" / "bin" / "python"
     if not python.is_file():
-        pytest.skip(f"APSCHEDULER 4 IS NOT IN {folder}: make compat-clients")
+        pytest.skip("APScheduler 4 is not installed: make compat-clients")
     environment = {
         **os.environ,
         "COORDINATOR_ENDPOINTS": server.url,

@@ -29,7 +29,7 @@ async def test_every_call_works(name: str, tmp_path: Path, repository: Path) -> 
     folder = Path(os.environ.get("COMPAT_CLIENTS", repository / ".data" / "compat-clients"))
     python = folder / DRIVEN[name] / "bin" / "python"
     if not python.is_file():
-        pytest.skip(f"{python} is not there: make compat-clients")
+        pytest.skip(f"{python.parents[1].name} is not installed: make compat-clients")
     async with cluster(tmp_path) as ports:
         process = await asyncio.create_subprocess_exec(
             *(str(python), "-B", str(HERE / f"drive_{name}.py"), str(ports[0])),

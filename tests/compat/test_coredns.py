@@ -36,7 +36,7 @@ def program(repository: Path) -> str:
         "coredns", path=f"{made / 'coredns' / 'bin'}{os.pathsep}{os.environ['PATH']}"
     )
     if found is None:
-        pytest.skip("coredns is not there: make compat-clients")
+        pytest.skip("coredns is not installed: make compat-clients")
     return found
 
 

@@ -43,7 +43,7 @@ async def suite(folder: Path, clients: Path, arguments: list[str]) -> int:
     environment, variable = SUITES[package]
     python = clients / environment / "bin" / "python"
     if not python.is_file():
-        say(f"{python} is not there: make compat-clients")
+        say(f"{python.parents[1].name} is not installed: make compat-clients")
         return 2
     names = ["pifpaf0", "pifpaf1", "pifpaf2"]
     ports = [(PORT if not n else free_port(), free_port()) for n in range(3)]

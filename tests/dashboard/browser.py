@@ -33,21 +33,20 @@ NOISE = ("WebSocket connection to", "net::ERR_CONNECTION_")
 expect.set_options(timeout=PATIENCE_MS)
 
 
-def needed(what: str) -> None:
-    """Skip because something is missing, loudly; fail where that is not allowed."""
-    text = f"NO BROWSER PASS: {what}; the dashboard is UNTESTED"
+def needed(reason: str) -> None:
+    """Skip the test because something is missing; fail where that is not allowed."""
     if os.environ.get(REQUIRED):
-        pytest.fail(text)
-    pytest.skip(text)
+        pytest.fail(reason)
+    pytest.skip(reason)
 
 
 def headless_program() -> str:
     """Find the browser of the system; skip the test if there is none, or no dashboard."""
     program = next((path for name in PROGRAMS if (path := shutil.which(name))), None)
     if program is None:
-        needed(f"none of {', '.join(PROGRAMS)} is installed (`make system-deps`)")
+        needed("Chromium is not installed: make system-deps")
     if not (WEB / "dist" / "index.html").is_file():
-        needed("dashboards/web/dist is not built (`make dashboard`)")
+        needed("the dashboard is not built: make dashboard")
     assert program is not None
     return program
 

@@ -272,7 +272,7 @@ def test_the_overview_is_small() -> None:
     """HTML, scripts and styles that the Overview loads are at most 120 kB, compressed."""
     manifest = WEB / "dist" / ".vite" / "manifest.json"
     if not manifest.is_file():
-        needed("dashboards/web/dist is not built (`make dashboard`)")
+        needed("the dashboard is not built: make dashboard")
     chunks = json.loads(manifest.read_text(encoding="utf-8"))
     wanted, seen = ["index.html", "src/panels/overview/Page.svelte"], set()
     files = {"index.html"}

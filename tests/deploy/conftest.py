@@ -20,9 +20,9 @@ def image(
 ) -> Iterator[Image]:
     """Build the image with each builder; the test skips if the builder can't run here."""
     if not can_mount():
-        pytest.skip("NOT ROOT, OR MOUNTS ARE FORBIDDEN HERE: the image can't be built")
+        pytest.skip("needs root and mounts: the image can't be built")
     if request.param == "buildah" and not buildah.is_installed():
-        pytest.skip("BUILDAH OR DEBOOTSTRAP IS NOT INSTALLED: see `make test-nightly PARTS=image`")
+        pytest.skip("buildah or debootstrap is not installed: make test-nightly PARTS=image")
     folder = tmp_path_factory.mktemp("image")
     builder = buildah.build if request.param == "buildah" else build
     yield builder(repository / "deploy/Dockerfile", folder)

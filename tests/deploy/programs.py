@@ -12,5 +12,5 @@ def program(repository: Path, path: str) -> Path:
     """Return a program that `make compat-clients` fetches; the test skips where it is missing."""
     folder = Path(os.environ.get("COMPAT_CLIENTS", repository / ".data/compat-clients"))
     if not (folder / path).is_file():
-        pytest.skip(f"{path} IS NOT IN {folder}: make compat-clients")
+        pytest.skip(f"{Path(path).name} is not installed: make compat-clients")
     return folder / path

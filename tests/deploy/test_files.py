@@ -70,7 +70,7 @@ def test_compose_builds_the_image_once_and_never_pulls_it(repository: Path, file
     assert set(policies) == {"never"}
 
 
-@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="SYSTEMD-ANALYZE IS NOT INSTALLED")
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed")
 def test_the_systemd_unit_is_valid_and_hardened(repository: Path, tmp_path: Path) -> None:
     """systemd understands every line of the unit, and finds it well protected."""
     for name in ("coordinator.service", "coordinator-agent.service"):

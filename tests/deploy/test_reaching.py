@@ -70,7 +70,7 @@ def has_ipv6() -> bool:
     return True
 
 
-@pytest.mark.skipif(not has_ipv6(), reason="NO IPV6 HERE")
+@pytest.mark.skipif(not has_ipv6(), reason="this machine has no IPv6")
 def test_a_member_is_reached_by_ipv6_alone(tmp_path: Path) -> None:
     """A member listens on [::1], and clients use it by that."""
     member = CoordinatorProcess(tmp_path / "data")

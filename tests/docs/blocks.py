@@ -34,7 +34,7 @@ def need_free(ports: Iterable[int]) -> None:
     """Skip the test if a port that a page prints is in use."""
     for port in ports:
         if is_taken(port):
-            pytest.skip(f"PORT {port} IS IN USE: the page's block can't be run as printed")
+            pytest.skip(f"port {port} is in use: the page's block can't be run as printed")
 
 
 @contextmanager

@@ -54,7 +54,7 @@ def test_an_added_member_takes_part(repository: Path, tmp_path: Path) -> None:
 def test_members_form_a_cluster_by_a_token(repository: Path, tmp_path: Path) -> None:
     """Members that meet at a token of a running coordinator form a cluster."""
     if shutil.which("curl") is None:
-        pytest.skip("CURL IS NOT INSTALLED: the page's block can't be run")
+        pytest.skip("curl is not installed")
     block = blocks(repository / "docs/howto/cluster.md")["discovery.sh"]
     with running() as server:
         block = block.replace("http://127.0.0.1:2379", server.url)

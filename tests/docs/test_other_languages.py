@@ -44,7 +44,7 @@ def page(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> Path:
 def script(page: Path) -> Iterator[Script]:
     """Start a script of the page."""
     if not (shutil.which("curl") and shutil.which("jq")):
-        pytest.skip("CURL OR JQ IS NOT INSTALLED: the page's scripts can't be run")
+        pytest.skip("curl or jq is not installed")
     started: list[subprocess.Popen[str]] = []
 
     def start(*arguments: str) -> "subprocess.Popen[str]":

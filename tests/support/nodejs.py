@@ -93,5 +93,5 @@ def bundle(script: Path) -> str:
 def tool(name: str) -> str:
     """Return the path of one of the `TOOLS`; skip the test if it is not installed."""
     if not (TOOLS / name).exists():
-        pytest.skip(f"{name.upper()} IS NOT INSTALLED (`make dashboard`)")
+        pytest.skip(f"{name} is not installed: make dashboard")
     return str(TOOLS / name)

@@ -33,7 +33,7 @@ def programs() -> list[Path]:
     fetched = Path(os.environ.get("COMPAT_CLIENTS", ROOT / ".data/compat-clients"))
     folders = [*sorted(fetched.glob("postgresql-*/bin")), *installed()]
     if not folders:
-        pytest.skip("POSTGRESQL IS NOT INSTALLED: make system-deps")
+        pytest.skip("PostgreSQL is not installed: make system-deps")
     if wanted := os.environ.get("POSTGRES_VERSION"):
         folders.sort(key=lambda folder: release(folder) == int(wanted))
         assert release(folders[-1]) == int(wanted), f"PostgreSQL {wanted} is not installed"
@@ -45,7 +45,7 @@ def programs_of(version: int) -> Path:
     for folder in programs():
         if release(folder) == version:
             return folder
-    pytest.skip(f"POSTGRESQL {version} IS NOT INSTALLED: make compat-clients system-deps")
+    pytest.skip(f"PostgreSQL {version} is not installed: make compat-clients system-deps")
 
 
 @contextlib.contextmanager

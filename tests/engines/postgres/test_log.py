@@ -225,7 +225,7 @@ async def test_a_password_may_change(postgres: LocalPostgres, tmp_path: Path) ->
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="NOT ROOT: no small disk can be made")
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small file system")
 async def test_appending_resumes_after_a_full_disk(
     make_log: MakeLog, postgres: LocalPostgres
 ) -> None:
@@ -236,7 +236,7 @@ async def test_appending_resumes_after_a_full_disk(
     options = "size=16m,mode=0777"
     mounted = await asyncio.create_subprocess_exec("mount", "-ttmpfs", f"-o{options}", "none", disk)
     if await mounted.wait():
-        pytest.skip("MOUNTS ARE FORBIDDEN HERE: no small disk can be made")
+        pytest.skip("mounting is not allowed here")
     place = disk / "space"
     place.mkdir()
     shutil.chown(place, postgres.data.owner())

@@ -327,7 +327,7 @@ def has_ipv6() -> bool:
     return True
 
 
-@pytest.mark.skipif(not has_ipv6(), reason="NO IPV6 HERE")
+@pytest.mark.skipif(not has_ipv6(), reason="this machine has no IPv6")
 async def test_the_ipv6_wildcard_also_listens_on_ipv4(machine: Machine) -> None:
     """[::] also accepts IPv4, unless an IPv4 address is listed beside it."""
     one = await machine.member(1)

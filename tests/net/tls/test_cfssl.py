@@ -20,7 +20,7 @@ def test_cfssl_certificates_work(tmp_path: Path, key: dict[str, Any]) -> None:
     """A server, a client and a member complete handshakes with cfssl certificates; the client's is
     not accepted as a member's."""
     if shutil.which("cfssl") is None or shutil.which("cfssljson") is None:
-        pytest.skip("CFSSL IS NOT INSTALLED: `make system-deps`")
+        pytest.skip("cfssl is not installed: make system-deps")
     (tmp_path / "config.json").write_text(json.dumps(CONFIG))
     names = [{"C": "DE", "O": "acme"}]
     made(tmp_path, "ca", ["-initca"], {"CN": "acme etcd", "key": key, "names": names})

@@ -206,7 +206,7 @@ def etcdctl(*words: str) -> subprocess.CompletedProcess[str]:
 async def test_etcdctl_needs_a_client_certificate(cluster: Cluster) -> None:
     """etcdctl works with a client's certificate; without one or with the members' it is refused."""
     if shutil.which("etcdctl") is None:
-        pytest.skip("ETCDCTL IS NOT INSTALLED: `make system-deps`")
+        pytest.skip("etcdctl is not installed: make system-deps")
     await until_ready(cluster)
     address = ["--endpoints", ",".join(cluster.urls), "--cacert", str(cluster.certs / "ca.pem")]
 
@@ -227,7 +227,7 @@ async def test_members_form_a_cluster_with_auto_tls(tmp_path: Path) -> None:
     """Three `coordinator-etcd` members with --auto-tls and --peer-auto-tls form a TLS-only cluster,
     etcdctl works with them, and only the owner can read the files they write."""
     if shutil.which("etcdctl") is None:
-        pytest.skip("ETCDCTL IS NOT INSTALLED: `make system-deps`")
+        pytest.skip("etcdctl is not installed: make system-deps")
     ports = {name: [free_port(), free_port()] for name in ("n1", "n2", "n3")}
     peers = ",".join(f"{name}=https://127.0.0.1:{peer}" for name, (_, peer) in ports.items())
     urls = [f"https://127.0.0.1:{port}" for port, _ in ports.values()]

@@ -177,7 +177,7 @@ def test_a_name_server_may_be_written_in_any_form(bound: str, written: str, is_t
         try:
             socket.create_server((bound, 0), family=socket.AF_INET6).close()
         except OSError:
-            pytest.skip("NO IPV6 HERE")
+            pytest.skip("this machine has no IPv6")
 
     async def look_up() -> tuple[Srv, ...]:
         async with name_server({PLAIN: LOOPBACK}, bound) as server:

@@ -69,7 +69,7 @@ def postgresql() -> Iterator[Engine]:
     """An application's database in a PostgreSQL of its own."""
     found = shutil.which("initdb") or max(glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
     if found is None:
-        pytest.skip("POSTGRESQL IS NOT INSTALLED: fences were tried with SQLite alone")
+        pytest.skip("PostgreSQL is not installed: make system-deps")
     user = "postgres" if os.geteuid() == 0 else None  # it refuses root
     port, folder = free_port(), Path(tempfile.mkdtemp(dir="/tmp"))
     if user is not None:
