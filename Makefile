@@ -85,11 +85,13 @@ docs: $(DEV_STAMP) ## Build the manual that the server serves at /manual/; SERVE
 # their servers. Some tests wait, so there is one process more than there are cores.
 # Tests of the pure packages do not need the dashboard, and do not wait for its build.
 PURE := tests/state% tests/raft% tests/replica% tests/wire%
+# Whoever names a folder or a file also gets its medium tests.
+TEST_MARK = $(or $(MARK),not slow$(if $(filter tests/%,$(ARGS)),, and not medium))
 .PHONY: test
-test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Run all tests except the slow ones: ARGS="-k lease" JOBS=1
-	@$(BIN)/python -m pytest -m "not slow" --ignore=tests/shape -n $(if $(JOBS),$(JOBS),$$(($$(getconf _NPROCESSORS_ONLN) + 1))) --maxprocesses=4 --dist loadfile --no-loadscope-reorder $(ARGS)
+test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Run the quick tests: ARGS=tests/sdk MARK="not slow" JOBS=1
+	@$(BIN)/python -m pytest -m "$(TEST_MARK)" --forked --ignore=tests/shape -n $(if $(JOBS),$(JOBS),$$(($$(getconf _NPROCESSORS_ONLN) + 1))) --maxprocesses=4 --dist loadfile --no-loadscope-reorder $(ARGS)
 
-# MARK=slow leaves out what `make test` has run already (.ci/run does both).
+# tests/README.md explains the markers that MARK selects.
 .PHONY: test-full
 test-full: $(DEV_STAMP) dashboard-if-possible ## Run all tests, including crash, chaos and large-data tests: MARK= ARGS=
 	@$(BIN)/python -m pytest -m "$(MARK)" $(ARGS)

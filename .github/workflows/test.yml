@@ -28,7 +28,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: make check
-      - run: make test
+      - run: make test MARK="not slow"
 
   # The server and the Makefile need a POSIX system, so Windows runs the tests that need neither.
   sdk-on-windows:

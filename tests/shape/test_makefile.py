@@ -85,6 +85,21 @@ def test_tests_of_pure_packages_skip_the_dashboard_build() -> None:
 
 
 @pytest.mark.parametrize(
+    ("setting", "markers"),
+    [
+        ("ARGS=-x", "not slow and not medium"),
+        ("ARGS=--engine=postgres tests/api", "not slow"),
+        ("MARK=not slow", "not slow"),
+    ],
+)
+def test_medium_tests_run_on_request(setting: str, markers: str) -> None:
+    """`make test` includes them if it is given a path or the markers, as it is in CI."""
+    command = ["make", "--dry-run", "test", setting]
+    steps = subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
+    assert f'-m "{markers}"' in steps
+
+
+@pytest.mark.parametrize(
     ("existing", "settings", "wanted"),
     [
         (".data/compat-clients", [], ".data/raft"),

@@ -32,8 +32,10 @@ asyncio_mode = auto
 timeout = 60
 pythonpath = .
 markers =
+    medium
     slow
     process
+    production
 """
 
 
