@@ -15,7 +15,7 @@ from coordinator.node.containment import Containment
 from coordinator_sdk import Client
 from coordinator_sdk._connection import standby
 from coordinator_sdk.testing import CoordinatorProcess, running
-from tests.support import forked, production
+from tests.support import forked
 
 pytest_plugins = [
     "tests.engines.contract.plugin",
@@ -72,10 +72,6 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Begin with engines and simulation, which would hold up the end; then let files whose tests
     wait for processes come beside those that compute, so that no core is idle."""
-    for item in items:
-        name = item.nodeid
-        if name.startswith(production.TESTS) and not name.startswith(production.PLAIN_TESTS):
-            item.add_marker(pytest.mark.production)
     waiting = {item.path for item in items if item.get_closest_marker("process")}
     places = {item.path: 0.0 for item in items}
     for waits in (True, False):

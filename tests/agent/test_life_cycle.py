@@ -17,7 +17,7 @@ from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.agent.process import AgentProcess, answer, send
 from tests.support.waiting import PATIENCE_SECONDS, block_until, poll
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = [pytest.mark.production, pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture

@@ -20,6 +20,7 @@ from tests.support.sdk_workers import LANGUAGES, worker
 from tests.support.waiting import poll
 
 pytestmark = [
+    pytest.mark.production,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.parametrize("language", LANGUAGES),
     pytest.mark.slow,

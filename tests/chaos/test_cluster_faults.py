@@ -28,7 +28,12 @@ from tests.support.processes import START_SECONDS, cuttable, leader_of, running,
 from tests.support.proxy import Network
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.production,
+    pytest.mark.slow,
+    pytest.mark.process,
+    pytest.mark.timeout(600),
+]
 
 CHANGES = 200
 """Acknowledged while a fault lasts, and again after it."""

@@ -4,15 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.server import Server
+from coordinator_sdk.testing import CoordinatorProcess
 from tests.chaos.load import Load
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.production, pytest.mark.process]
 
 
 async def killed_under_load(directory: Path, kills: int, changes: int) -> Load:
     """Kill a server under load that often, after so many changes each time, and judge."""
-    server = Server(directory / "data")
+    server = CoordinatorProcess(directory / "data")
     server.start()
     try:
         async with Load(server.url) as load:

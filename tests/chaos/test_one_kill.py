@@ -9,7 +9,7 @@ import pytest
 from tests.chaos.load import Load
 from tests.support.processes import leader_of, running, start
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.production, pytest.mark.process, pytest.mark.timeout(180)]
 
 
 async def test_killing_the_leader_under_load_loses_nothing(tmp_path: Path):

@@ -15,7 +15,12 @@ import pytest
 
 from coordinator_sdk.testing import ClusterProcess, free_port
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(400)]
+pytestmark = [
+    pytest.mark.production,
+    pytest.mark.slow,
+    pytest.mark.process,
+    pytest.mark.timeout(400),
+]
 
 START_SECONDS = 120.0
 

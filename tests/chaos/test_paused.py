@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client
-from tests.bench.server import serving
+from coordinator_sdk.testing import running
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.production, pytest.mark.process]
 
 PROCESSES = 10
 LOCKS_PER_PROCESS = 10
@@ -74,7 +74,7 @@ class Holders:
 async def test_paused_holders_are_refused_and_cancelled(tmp_path: Path):
     """100 holders stopped past their TTL and resumed: every guarded write is refused, and every
     body of `async with` sees its cancellation."""
-    with serving(tmp_path / "data") as server:
+    with running(tmp_path / "data") as server:
         holders = [
             await Holders.start(server.url, number * LOCKS_PER_PROCESS)
             for number in range(PROCESSES)

@@ -38,6 +38,7 @@ def test_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
 
 @pytest.mark.guarantee("apply-time-authorization")
 @pytest.mark.own_authentication
+@pytest.mark.production
 async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path):
     """Revoking a permission ends the streams that needed it, and no others."""
     async with serving(size, tmp_path) as members:
@@ -57,6 +58,7 @@ async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path)
 
 @pytest.mark.own_authentication
 @pytest.mark.guarantee("mandatory-credentials")
+@pytest.mark.production
 async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     """With authentication on, anonymous callers are rejected on every route and operation that is
     not listed as open."""
@@ -80,6 +82,7 @@ async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
 
 @pytest.mark.own_authentication
 @pytest.mark.guarantee("credential-revocation")
+@pytest.mark.production
 async def test_revoked_credentials_are_invalid(size: int, tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both
     with their user, even if a later user has the same name."""

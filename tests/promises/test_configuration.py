@@ -14,6 +14,8 @@ import pytest
 from coordinator_sdk import Client, ConfigVersion, NotFound, UnreadableConfig
 from tests.promises.members import serving, url_of
 
+pytestmark = pytest.mark.production
+
 NAMES = [f"web-{number}" for number in range(8)]
 CHANGES = ("all", "some", "promote", "rollback", "spoil", "delete", "cut")
 

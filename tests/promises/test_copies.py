@@ -12,6 +12,8 @@ from coordinator_sdk import Client, Stale, cache
 from coordinator_sdk._connection.clock import now
 from tests.promises.members import serving, url_of
 
+pytestmark = pytest.mark.production
+
 
 @pytest.mark.guarantee("consistent-local-copies")
 async def test_a_local_copy_shows_one_revision(

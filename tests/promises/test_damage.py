@@ -142,6 +142,7 @@ def test_a_full_quota_rejects_only_what_needs_space(size: int):
 
 
 @pytest.mark.guarantee("disk-space-reclamation")
+@pytest.mark.production
 async def test_disk_space_is_reclaimed(size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """After keys are deleted and compacted, each member's database shrinks while it serves."""
     monkeypatch.setattr(upkeep, "UNUSED_BYTES", 100_000)

@@ -110,6 +110,7 @@ def test_a_barrier_never_waits_for_a_lost_member(member: AnyMembers, seed: int):
 
 
 @pytest.mark.guarantee("exclusive-parts")
+@pytest.mark.production
 async def test_a_part_has_one_owner(size: int, tmp_path: Path):
     """While processes join and leave, no two work on the same part; in the end the last one has
     all."""

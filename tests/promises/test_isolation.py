@@ -20,6 +20,8 @@ from coordinator_sdk.protocol.tickets import WaitList
 from tests.api.people import ROOT, allow, ask
 from tests.promises.members import serving
 
+pytestmark = pytest.mark.production
+
 
 @pytest.mark.guarantee("user-isolation")
 @pytest.mark.own_authentication

@@ -74,6 +74,7 @@ def test_one_run_leaves_one_outcome(member: AnyMembers, seed: int) -> None:
 
 @pytest.mark.process
 @pytest.mark.guarantee("jobs-finish-once")
+@pytest.mark.production
 async def test_a_job_runs_once_despite_broken_connections(size: int, tmp_path: Path) -> None:
     """Although connections break all the time, each job is done once, and all get its outcome."""
     rng, runs = random.Random(41), []

@@ -292,6 +292,7 @@ def test_a_short_outage_costs_no_lock(ttl: float, phase: float, chance: random.R
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("leads", [False, True])
 @pytest.mark.guarantee("short-outages")
+@pytest.mark.production
 async def test_a_member_that_stops_answering_costs_no_lock(tmp_path: Path, leads: bool):
     """Clients whose member is stopped, leader or not, keep what they hold for twice the TTL."""
     async with chaos.running(tmp_path) as cluster, AsyncExitStack() as stack:

@@ -62,6 +62,7 @@ def test_a_minority_may_fail(size: int):
 
 
 @pytest.mark.guarantee("complete-backups")
+@pytest.mark.production
 async def test_a_backup_holds_every_acknowledged_write(tmp_path: Path):
     """A backup from any member, taken while others write, has every change acknowledged before it;
     a member that can't be sure of that refuses."""
@@ -132,6 +133,7 @@ async def restore_three(backup: Path, folder: Path) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.guarantee("no-reuse-after-restore")
+@pytest.mark.production
 async def test_restored_members_reuse_no_number(tmp_path: Path):
     """Three members that are restored twice from one backup issue higher revisions, fencing tokens
     and sequences than every cluster before them, whichever member is asked."""
@@ -151,6 +153,7 @@ async def test_restored_members_reuse_no_number(tmp_path: Path):
 
 @pytest.mark.slow
 @pytest.mark.guarantee("consumers-resume-after-restore")
+@pytest.mark.production
 async def test_consumers_resume_at_another_restored_member(tmp_path: Path):
     """A consumer of a restored cluster gets what was published since, and a gap only if it had read
     past the backup."""

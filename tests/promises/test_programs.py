@@ -16,7 +16,12 @@ from tests.sdk.interrupting import interrupt_everywhere
 from tests.support.processes import START_SECONDS
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
+pytestmark = [
+    pytest.mark.production,
+    pytest.mark.slow,
+    pytest.mark.process,
+    pytest.mark.timeout(180),
+]
 
 TTL = 3600
 """Longer than any test, so that expiry releases nothing."""

@@ -13,6 +13,8 @@ from coordinator_sdk.errors import NoSpace
 from tests.promises.members import serving, url_of
 from tests.support.usage import counters, recount
 
+pytestmark = pytest.mark.production
+
 QUOTA = 20_000
 
 

@@ -97,6 +97,7 @@ def test_any_member_answers_without_a_leader():
 
 
 @pytest.mark.guarantee("monotonic-reads")
+@pytest.mark.production
 async def test_reads_of_one_client_are_monotonic():
     """A client asks every member for a state no older than what it has seen, and a lagging member
     does not answer from its own state."""

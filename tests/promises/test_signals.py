@@ -223,6 +223,7 @@ async def test_signals_arrive_in_order_and_never_twice(seed: int):
 
 
 @pytest.mark.guarantee("at-most-once-requests")
+@pytest.mark.production
 async def test_requests_and_signals_cross_members_at_most_once(tmp_path: Path):
     """Between clients of different members whose link breaks, no request is handled twice, every
     outcome is true, and signals keep their order."""

@@ -31,6 +31,7 @@ def break_off(client: Client, rng: random.Random) -> None:
 
 
 @pytest.mark.guarantee("complete-watches")
+@pytest.mark.production
 async def test_a_watch_sees_every_change_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a watch reports each change once, in order, and
     those of one transaction in one revision; if its history is compacted, it gets an error."""
@@ -68,6 +69,7 @@ async def test_a_watch_sees_every_change_once(size: int, tmp_path: Path):
 
 
 @pytest.mark.guarantee("complete-subscriptions")
+@pytest.mark.production
 async def test_a_subscription_sees_every_message_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a subscription gets each message of its topics
     once, in revision order; messages that retention removed first are reported."""
@@ -139,6 +141,7 @@ def test_messages_are_kept_for_their_maximum_age(member: AnyMembers):
 
 
 @pytest.mark.guarantee("stream-failover")
+@pytest.mark.production
 async def test_streams_outlive_the_loss_of_the_leader(tmp_path: Path):
     """Without a leader, watches and subscriptions stay open and report that they are stalled; then
     they continue, and have missed nothing."""

@@ -113,6 +113,8 @@ async def fake_server(
     ) as server:
         fake.port = next(iter(server.sockets)).getsockname()[1]
         fake.url = production.url(fake.port)
+        if production.is_chosen:
+            production.secured_ports.append(fake.port)
         try:
             yield fake
         finally:

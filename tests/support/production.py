@@ -36,21 +36,6 @@ ROOT_PASSWORD = "the password of root"
 PASSWORD_COST = 10
 """A hash takes 1 MiB and some milliseconds, so that thousands of logins fit into a test run."""
 REQUEST_SECONDS = 30.0
-TESTS = (
-    "tests/agent/",
-    "tests/chaos/test_both_sdks.py",
-    "tests/chaos/test_cluster_faults.py",
-    "tests/chaos/test_kill.py",
-    "tests/chaos/test_one_kill.py",
-    "tests/chaos/test_outage.py",
-    "tests/chaos/test_paused.py",
-    "tests/promises/",
-    "tests/sdk/connection/",
-    "tests/sdk/typescript/",
-)
-"""The tests that get the mark ``production``; CI runs them under the profile."""
-PLAIN_TESTS = ("tests/promises/test_upgrades.py",)
-"""The exceptions. Early releases lack permissions that the profile grants."""
 _CREDENTIAL = {"COORDINATOR_USER": USER, "COORDINATOR_PASSWORD": PASSWORD}
 _SETUP: Sequence[tuple[str, str, Mapping[str, Any] | None]] = (
     ("POST", "/v1/users", {"user": USER, "password": PASSWORD, "certificate_names": [USER]}),
@@ -72,6 +57,8 @@ is_chosen = False
 """Whether the tests run under the profile."""
 has_login = False
 """Whether the profile enables authentication for the current test."""
+secured_ports: list[int] = []
+"""The port of each server that has been started with the profile's settings."""
 _tokens: dict[str, str] = {}
 
 
@@ -141,6 +128,7 @@ def prepare(url: str, *, with_login: bool = True) -> str:
                     _request(connection, method, path, body)
             token = _log_in(connection)
         _request(connection, "GET", "/metrics")
+    secured_ports.append(connection.port)
     return token
 
 

@@ -20,7 +20,12 @@ from coordinator_sdk import (
 )
 from coordinator_sdk.testing import CoordinatorProcess, running, running_cluster
 
-pytestmark = [pytest.mark.own_authentication, pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [
+    pytest.mark.production,
+    pytest.mark.own_authentication,
+    pytest.mark.process,
+    pytest.mark.timeout(120),
+]
 
 SECRET = "hunter2-and-more"
 ROOT = Password("root", SECRET)

@@ -39,6 +39,8 @@ from tests.support import production
 from tests.support.certificates import Authority
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.production
+
 
 async def test_a_greeting_in_doubt_is_retried() -> None:
     """A client that arrives while a leader is being replaced connects a moment later."""

@@ -62,6 +62,7 @@ async def refused(server: FakeServer, credential: Credential | None) -> Unauthen
     return caught.value
 
 
+@pytest.mark.production
 async def test_a_reconnect_uses_the_token_of_the_login(guarded: FakeServer) -> None:
     """Login and hello share the first frame; a new connection presents the token of that login."""
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
@@ -77,6 +78,7 @@ async def test_a_reconnect_uses_the_token_of_the_login(guarded: FakeServer) -> N
     assert gate_of(guarded).proofs == {"Login": 1, "Reauthenticate": 1}
 
 
+@pytest.mark.production
 async def test_the_token_is_sent_first_to_another_member(guarded: FakeServer) -> None:
     """At another member the token from the first one is sent before everything else."""
     async with fake_server(guarded.cluster) as other:
@@ -87,6 +89,7 @@ async def test_the_token_is_sent_first_to_another_member(guarded: FakeServer) ->
             assert isinstance(other.members[0].seen[0], auth.Reauthenticate)
 
 
+@pytest.mark.production
 async def test_an_expired_token_is_replaced_by_a_login(guarded: FakeServer) -> None:
     """If the token of an earlier login is no longer valid, the password is used; no call
     notices."""
@@ -97,6 +100,7 @@ async def test_an_expired_token_is_replaced_by_a_login(guarded: FakeServer) -> N
         assert gate_of(guarded).proofs == {"Login": 2, "Reauthenticate": 1}
 
 
+@pytest.mark.production
 async def test_unauthenticated_calls_are_retried_with_a_new_token(guarded: FakeServer) -> None:
     """When a token ends early, calls wait for a new one and are applied once; streams too."""
     async with Client(guarded.url, auth=ADA, retry=FAST) as client:
@@ -114,6 +118,7 @@ async def test_unauthenticated_calls_are_retried_with_a_new_token(guarded: FakeS
     assert gate_of(guarded).proofs["Login"] == 3
 
 
+@pytest.mark.production
 async def test_token_renewal_disturbs_no_lock_or_watch(guarded: FakeServer) -> None:
     """A held lock and an open watch live through many tokens on one connection, without a gap."""
     gate = gate_of(guarded)
@@ -147,6 +152,7 @@ def crowded(gate: Gate, until: int) -> Any:
     return lambda body: Exhausted("too many logins") if gate.proofs["Login"] < until else None
 
 
+@pytest.mark.production
 async def test_a_failed_token_renewal_is_retried(guarded: FakeServer) -> None:
     """A member that can't renew at the moment is asked again; nothing breaks meanwhile."""
     gate = gate_of(guarded)
@@ -160,6 +166,7 @@ async def test_a_failed_token_renewal_is_retried(guarded: FakeServer) -> None:
     assert len(guarded.members) == 1
 
 
+@pytest.mark.production
 async def test_calls_wait_while_logins_are_throttled(guarded: FakeServer) -> None:
     """Calls that wait for authentication keep waiting while there are too many logins."""
     gate = gate_of(guarded)
@@ -171,6 +178,7 @@ async def test_calls_wait_while_logins_are_throttled(guarded: FakeServer) -> Non
     assert len(guarded.members) == 1
 
 
+@pytest.mark.production
 async def test_connect_retries_while_logins_are_throttled(guarded: FakeServer) -> None:
     """While there are too many logins, a connecting client retries."""
     gate = gate_of(guarded)
@@ -180,6 +188,7 @@ async def test_connect_retries_while_logins_are_throttled(guarded: FakeServer) -
     assert gate.proofs["Login"] == 4
 
 
+@pytest.mark.production
 async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
     """A function, async or not, supplies tokens; it is called again before they expire."""
     gate = gate_of(guarded)
@@ -203,6 +212,7 @@ async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
     assert "Login" not in gate.proofs
 
 
+@pytest.mark.production
 async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
     """A token function may fail for a while; its error message is never repeated."""
     gate_of(guarded).tokens["jwt"] = "ada"
@@ -223,6 +233,7 @@ async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
         await Client(guarded.url, auth=Token(nothing), retry=FAST).connect()
 
 
+@pytest.mark.production
 async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
     """A key is sent on every connection and needs no renewal."""
     gate_of(guarded).tokens["ck_1_s"] = "ada"
@@ -243,6 +254,7 @@ async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
     ],
     ids=lambda value: type(value).__name__ if not isinstance(value, str) else "",
 )
+@pytest.mark.production
 async def test_a_rejected_credential_fails_connect_at_once(
     guarded: FakeServer, credential: Credential | None, advice: str
 ) -> None:
@@ -253,6 +265,7 @@ async def test_a_rejected_credential_fails_connect_at_once(
     assert sum(gate_of(guarded).proofs.values()) == (credential is not None)
 
 
+@pytest.mark.production
 async def test_a_credential_rejected_later_is_not_retried_forever(
     guarded: FakeServer,
 ) -> None:
@@ -276,6 +289,7 @@ async def test_a_credential_rejected_later_is_not_retried_forever(
         await client.kv.put("a")
 
 
+@pytest.mark.production
 async def test_authentication_may_be_turned_on_later(guarded: FakeServer) -> None:
     """A client with a credential connects while authentication is off, and logs in once
     required."""
@@ -307,6 +321,7 @@ def test_secrets_are_not_pickled(credential: Any) -> None:
     assert pickle.loads(pickle.dumps(TLS("ca.pem"))) == TLS("ca.pem")
 
 
+@pytest.mark.production
 async def test_secrets_are_not_logged(
     guarded: FakeServer, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -358,6 +373,7 @@ def test_tls_files_come_from_the_environment() -> None:
     assert tls_of(given) == TLS("ca", "c", "k")
 
 
+@pytest.mark.production
 async def test_a_client_without_arguments_uses_the_environment(
     guarded: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -100,6 +100,7 @@ def test_a_refusing_endpoint_is_logged_once(log: Callable[[], list[tuple[str, st
     assert [text for _, text in log()].count(str(expired)) == 1
 
 
+@pytest.mark.production
 async def test_on_event_receives_events_in_order(
     server: FakeServer, fast: RetryPolicy, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -148,6 +149,7 @@ async def test_on_event_receives_events_in_order(
 
 
 @pytest.mark.parametrize("kind", ["ordinary", "asynchronous", "lambda"])
+@pytest.mark.production
 async def test_a_listener_that_hangs_or_raises_is_harmless(
     server: FakeServer, fast: RetryPolicy, caplog: pytest.LogCaptureFixture, kind: str
 ) -> None:
@@ -184,6 +186,7 @@ async def test_a_listener_that_hangs_or_raises_is_harmless(
     assert kinds == ["connected", "disconnected", "connected"]
 
 
+@pytest.mark.production
 async def test_the_sync_client_delivers_events(
     server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

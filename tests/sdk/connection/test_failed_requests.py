@@ -137,6 +137,7 @@ def test_a_change_stays_in_doubt_if_all_endpoints_refuse(wire: Wire) -> None:
     assert isinstance(unsent.error, NotApplied)
 
 
+@pytest.mark.production
 async def test_a_forgotten_client_gets_a_new_id(server: FakeServer, fast: RetryPolicy) -> None:
     """A client that the cluster forgot while it was connected gets a new id by itself: its new
     writes are applied, once and in order."""
@@ -153,6 +154,7 @@ async def test_a_forgotten_client_gets_a_new_id(server: FakeServer, fast: RetryP
         assert [greeting.client for greeting in greetings] == [0, 0]
 
 
+@pytest.mark.production
 async def test_a_forgotten_client_releases_its_lock(server: FakeServer, fast: RetryPolicy) -> None:
     """Once `release` has returned, a client that the cluster had forgotten holds no lock."""
     async with Client(server.url, retry=fast) as client, asyncio.timeout(10):

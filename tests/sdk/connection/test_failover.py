@@ -21,6 +21,7 @@ from tests.support.production import PASSWORD, USER, ProductionCluster, certific
 from tests.support.waiting import until
 
 pytestmark = [
+    pytest.mark.production,
     pytest.mark.slow,
     pytest.mark.process,
     pytest.mark.own_authentication,

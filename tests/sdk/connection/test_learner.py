@@ -11,7 +11,7 @@ import pytest
 from coordinator_sdk import Client, RetryPolicy
 from coordinator_sdk.testing import ClusterProcess
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.production, pytest.mark.process, pytest.mark.timeout(120)]
 
 QUICK = ("--heartbeat-interval", "20", "--election-timeout", "200")
 

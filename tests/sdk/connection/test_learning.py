@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import pytest
+
 from coordinator_sdk import Client, RetryPolicy
 from coordinator_sdk.errors import Stopping
 from coordinator_sdk.protocol.cluster import ClusterMembers, MemberInfo
 from coordinator_sdk.protocol.codec import MSGPACK
 from tests.sdk.server import FakeServer, fake_server
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.production
 
 
 def asked(server: FakeServer) -> int:

@@ -12,7 +12,12 @@ from coordinator_sdk import Client
 from coordinator_sdk.protocol.cluster import MemberInfo
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.production,
+    pytest.mark.slow,
+    pytest.mark.process,
+    pytest.mark.timeout(300),
+]
 
 
 async def ready(member: CoordinatorProcess) -> None:

@@ -14,6 +14,7 @@ from tests.sdk.server import fake_server
 from tests.support import production
 
 
+@pytest.mark.production
 async def test_a_silent_address_is_not_waited_for(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

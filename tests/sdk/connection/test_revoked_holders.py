@@ -22,7 +22,12 @@ from coordinator_sdk.protocol.services import ServiceDeregister
 from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from coordinator_sdk.testing import CoordinatorProcess, running
 
-pytestmark = [pytest.mark.own_authentication, pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [
+    pytest.mark.production,
+    pytest.mark.own_authentication,
+    pytest.mark.process,
+    pytest.mark.timeout(120),
+]
 
 SECRET = "hunter2-and-more"
 ACTIONS = ("job:run", "limit:take", "schedule:serve", "service:register")

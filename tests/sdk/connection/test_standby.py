@@ -234,6 +234,7 @@ def urls_from(cluster: Together, first: str) -> list[str]:
 
 
 @pytest.mark.usefixtures("prompt_standbys")
+@pytest.mark.production
 async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
     events: list[str] = []
 
@@ -272,6 +273,7 @@ async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
     assert events == ["connected"]
 
 
+@pytest.mark.production
 async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: Path):
     async with (
         together(tmp_path, apis(), election_timeout=1000) as cluster,
@@ -288,6 +290,7 @@ async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: 
 
 
 @pytest.mark.usefixtures("prompt_standbys")
+@pytest.mark.production
 async def test_a_client_that_could_miss_signals_does_not_move(tmp_path: Path):
     async with together(tmp_path, apis()) as cluster, Client(cluster.url("a")) as client:
         async with client.topics.listen("t"):
@@ -297,6 +300,7 @@ async def test_a_client_that_could_miss_signals_does_not_move(tmp_path: Path):
 
 
 @pytest.mark.usefixtures("prompt_standbys")
+@pytest.mark.production
 async def test_a_client_finds_a_leader_through_its_standby(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

@@ -41,6 +41,7 @@ async def fails(url: str, tls: TLS | None) -> str:
     return str(caught.value)
 
 
+@pytest.mark.production
 async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
     """Trust depends on the CA and on the name: the endpoint's host, or server_name if given."""
     trusted = TLS(ca=authority.file)
@@ -55,6 +56,7 @@ async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
         await works(server, "127.0.0.1", TLS(verify=False))
 
 
+@pytest.mark.production
 async def test_an_expired_certificate_is_named(authority: Authority) -> None:
     """An expired certificate is distinguished from an untrusted one."""
     async with fake_server(context=authority.context("localhost", days=-1)) as server:
@@ -62,6 +64,7 @@ async def test_an_expired_certificate_is_named(authority: Authority) -> None:
         assert explanation.endswith("presents a certificate that has expired")
 
 
+@pytest.mark.production
 async def test_an_untrusted_endpoint_is_reported_once(
     authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -81,6 +84,7 @@ async def test_an_untrusted_endpoint_is_reported_once(
     assert warnings == [f"{urls[0]} presents a certificate that has expired"]
 
 
+@pytest.mark.production
 async def test_a_server_may_require_a_client_certificate(authority: Authority) -> None:
     """A client presents its certificate when asked; without one the error says so."""
     cert, key = authority.issue("client")
@@ -109,12 +113,14 @@ def test_openssl_alerts_are_explained(reason: str, text: str) -> None:
     assert is_certain
 
 
+@pytest.mark.production
 async def test_tls_to_plain_text_is_explained() -> None:
     """An https endpoint that speaks plain text is distinguished from an untrusted one."""
     async with fake_server(is_plain=True) as server:
         await refusal(f"http://127.0.0.1:{server.port}", f"https://127.0.0.1:{server.port}")
 
 
+@pytest.mark.production
 async def test_plain_text_to_tls_is_explained(authority: Authority) -> None:
     """An http endpoint that speaks TLS is a hint to use https."""
     async with fake_server(context=authority.context("localhost")) as server:
@@ -147,6 +153,7 @@ async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
             await Client("https://localhost:1", tls=tls).connect()
 
 
+@pytest.mark.production
 async def test_renewed_files_are_read_at_the_next_connection(authority: Authority) -> None:
     """A running client keeps working after its certificate and the CA have been replaced."""
     cert, key = authority.issue("client")
@@ -169,6 +176,7 @@ async def test_renewed_files_are_read_at_the_next_connection(authority: Authorit
                 assert client.endpoint.endswith(str(renewed.port))
 
 
+@pytest.mark.production
 async def test_a_client_may_start_during_a_certificate_renewal(authority: Authority) -> None:
     """A certificate whose new key is not written yet is tried again until it is."""
     cert, key = authority.issue("client")

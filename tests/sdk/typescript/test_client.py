@@ -24,30 +24,35 @@ def member() -> Iterator[CoordinatorProcess]:
         yield process
 
 
+@pytest.mark.production
 def test_calls_and_streams(member: CoordinatorProcess) -> None:
     run_client_tests(QUICK, [member])
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(150)
+@pytest.mark.production
 def test_what_sessions_hold(member: CoordinatorProcess) -> None:
     run_client_tests(SLOW, [member], run_seconds=120)
 
 
 @pytest.mark.slow
 @pytest.mark.own_authentication
+@pytest.mark.production
 def test_authentication() -> None:
     with running(options=["--auth-token=simple,ttl=3s"]) as process:
         run_client_tests(["authentication"], [process])
 
 
 @pytest.mark.slow
+@pytest.mark.production
 def test_failover() -> None:
     with running_cluster() as cluster:
         run_client_tests(["failover"], cluster.members)
 
 
 @pytest.mark.slow
+@pytest.mark.production
 def test_failover_and_timeouts_with_each_credential(tmp_path: Path) -> None:
     with production.ProductionCluster(tmp_path) as cluster:
         run_client_tests(["standby"], cluster.members, production.environment())
@@ -55,6 +60,7 @@ def test_failover_and_timeouts_with_each_credential(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.production
 def test_client_certificates(tmp_path: Path) -> None:
     options = [f"--trusted-ca-file={production.certificate('ca')}", "--client-cert-auth"]
     variables = {
