@@ -19,10 +19,13 @@ jobs:
           - test-nightly PARTS=mutations
           - test-nightly PARTS=fuzzing
           - test-nightly PARTS=drills
+          - test-nightly PARTS=postgres
+          - test-nightly PARTS=etcd
           - test-nightly PARTS=programs
           - test-nightly PARTS=agent
           - test-nightly PARTS=leaks
           - test-nightly PARTS=variants
+          - test-nightly PARTS=kubernetes
           - test-nightly PARTS=kubernetes-login
           - test-nightly PARTS=coverage
     runs-on: ubuntu-latest
