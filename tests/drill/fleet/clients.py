@@ -58,7 +58,10 @@ class SdkShare(Share):
         self.programs: dict[int, Program] = {}
         self._urls, self._light = urls, light
         self._tls, self._password = TLS(ca=ca), Password(user_of(index), password)
-        self._tls_contexts = Client(*urls, tls=self._tls)._link.tls_contexts
+        link = Client(*urls, tls=self._tls)._link
+        # The drill also runs the SDK of 0.7 and earlier, where the attribute has another name.
+        self._tls_attribute = "trust" if hasattr(link, "trust") else "tls_contexts"
+        self._tls_contexts = getattr(link, self._tls_attribute)
         self._services = COPIED_SERVICES
         self._marked: dict[Session, float] = {}
 
@@ -93,7 +96,7 @@ class SdkShare(Share):
     async def _connect(self) -> Client:
         client = Client(*self._urls, tls=self._tls, auth=self._password, on_event=self._count)
         if self._light:
-            client._link.tls_contexts = self._tls_contexts
+            setattr(client._link, self._tls_attribute, self._tls_contexts)
         return await client.connect()
 
     async def _count(self, event: Any) -> None:
