@@ -279,8 +279,8 @@ async def test_a_request_times_out_and_leaves_no_state(small: Small) -> None:
     assert len(exchange.requests) == exchange.requests._bytes == 0
     assert not exchange.requests._bytes_of
     servers = exchange._servers[NS]
-    await until(lambda: not servers._held)
-    assert [len(each.questions) for each in servers.members] == [0]
+    await until(lambda: not servers._pending)
+    assert [len(each.pending) for each in servers.streams] == [0]
 
 
 def test_an_unresponsive_member_is_asked_last() -> None:

@@ -1,7 +1,12 @@
 """The totals of a consumer group for a user who may not read all of its topics.
 
-A group's stored totals include the messages of its former and dormant patterns. For a user without
-a right to one of those, the messages are counted one by one instead.
+A group's stored totals cover all of its messages, including those of patterns that it no longer has
+(former patterns) or that its consumers have abandoned (dormant patterns). The totals would reveal
+activity on such topics to a user who may not read them, so that user's totals are counted from the
+group's records instead.
+
+The counting functions are generators. They update the totals in place, and yield after each chunk
+of records so that the caller can let other work run.
 """
 
 from __future__ import annotations
@@ -13,7 +18,7 @@ from coordinator.domains.topics.consumers import records, rules
 from coordinator.domains.topics.consumers.open_group import DEAD_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from coordinator.api.reading import View
     from coordinator.state.permissions.rules import Requester
@@ -21,7 +26,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 RECORDS_MAX: Final = 2 * DEAD_MAX
-"""Most records of one kind that are counted."""
+"""The maximum number of records of one kind that are counted."""
 
 
 def recount(
@@ -31,48 +36,78 @@ def recount(
 
     The view of a past revision has no waiting messages and dead letters, so those count as 0.
     """
-    namespace, name = info.namespace, info.name
-    group = records.group_record(view, namespace, name)
+    group = records.group_record(view, info.namespace, info.name)
     assert group is not None
-    may_read_pattern = partial(rules.may_read_pattern, requester, namespace)
+    may_read_pattern = partial(rules.may_read_pattern, requester, info.namespace)
     patterns = records.patterns_of(group)
     if not any(map(may_read_pattern, patterns)):
-        return  # The rule hides the whole group.
+        return  # The permission rule hides the whole group.
     if all(map(may_read_pattern, (*patterns, *records.former_patterns(group)))):
-        return
-    may_read = cache(partial(requester.rights.may, "topic:subscribe", namespace))
+        return  # The requester may see the stored totals.
 
-    def chunks(kind: str) -> Iterator[list[KeyValue]]:
-        left = RECORDS_MAX
-        for chunk in view.chunks(*records.all_of(kind, namespace, name, group.created_revision)):
-            yield chunk[:left]
-            if (left := left - len(chunk)) <= 0:
-                return
-
-    def readable(stored: KeyValue) -> int:
-        return sum(may_read(item.topic) for item in records.decode_items(stored.value))
-
-    own = [each for each in group.patterns if may_read_pattern(each.pattern)]
-    info.dropped, info.missed = sum(each.dropped for each in own), sum(each.missed for each in own)
+    readable_patterns = [each for each in group.patterns if may_read_pattern(each.pattern)]
+    info.dropped = sum(each.dropped for each in readable_patterns)
+    info.missed = sum(each.missed for each in readable_patterns)
     info.under_way = info.waiting = info.dead = info.dead_bytes = 0
+
+    may_read_topic = cache(partial(requester.rights.may, "topic:subscribe", info.namespace))
+    chunks_of = partial(_record_chunks, view, info, group.created_revision)
+    yield from _count_in_flight(info, chunks_of("batch"), may_read_topic)
+    if is_past:
+        return
+    for kind in records.WAITING_KINDS:
+        yield from _count_waiting(info, chunks_of(kind), may_read_topic)
+    yield from _count_dead_letters(info, chunks_of("dead"), may_read_topic)
+
+
+def _record_chunks(
+    view: View, info: ConsumerGroupInfo, created_revision: int, kind: str
+) -> Iterator[list[KeyValue]]:
+    """Yield a group's first `RECORDS_MAX` records of one kind, in chunks."""
+    remaining = RECORDS_MAX
+    for chunk in view.chunks(*records.all_of(kind, info.namespace, info.name, created_revision)):
+        yield chunk[:remaining]
+        remaining -= len(chunk)
+        if remaining <= 0:
+            return
+
+
+def _count_in_flight(
+    info: ConsumerGroupInfo, chunks: Iterator[list[KeyValue]], may_read_topic: Callable[[str], bool]
+) -> Iterator[None]:
+    """Count the readable messages in flight, and the consumers that hold them."""
     sessions = set()
-    for chunk in chunks("batch"):
+    for chunk in chunks:
         for batch in chunk:
-            if count := readable(batch):
+            if count := _readable_messages(batch, may_read_topic):
                 info.under_way += count
                 sessions.add(batch.lease)
         yield
     info.members = len(sessions)
-    if is_past:
-        return
-    for kind in records.WAITING_KINDS:
-        for chunk in chunks(kind):
-            info.waiting += sum(map(readable, chunk))
-            yield
-    for chunk in chunks("dead"):
-        for stored in chunk:
-            letter = records.decode_dead_head(stored.value)
-            if may_read(letter.item.topic):
+
+
+def _count_waiting(
+    info: ConsumerGroupInfo, chunks: Iterator[list[KeyValue]], may_read_topic: Callable[[str], bool]
+) -> Iterator[None]:
+    """Count the readable messages that wait for delivery."""
+    for chunk in chunks:
+        info.waiting += sum(_readable_messages(record, may_read_topic) for record in chunk)
+        yield
+
+
+def _count_dead_letters(
+    info: ConsumerGroupInfo, chunks: Iterator[list[KeyValue]], may_read_topic: Callable[[str], bool]
+) -> Iterator[None]:
+    """Count the readable dead letters and their bytes."""
+    for chunk in chunks:
+        for record in chunk:
+            letter = records.decode_dead_head(record.value)
+            if may_read_topic(letter.item.topic):
                 info.dead += 1
                 info.dead_bytes += letter.size
         yield
+
+
+def _readable_messages(record: KeyValue, may_read_topic: Callable[[str], bool]) -> int:
+    """Return how many of a record's messages the requester may read."""
+    return sum(may_read_topic(item.topic) for item in records.decode_items(record.value))

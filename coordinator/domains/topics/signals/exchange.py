@@ -282,7 +282,7 @@ class Exchange:
         metrics.gauge(
             "coordinator_topic_requests_servers",
             "Topic request handlers connected to this member.",
-            lambda: sum(len(each.members) for each in self._servers.values()),
+            lambda: sum(len(each.streams) for each in self._servers.values()),
         )
         metrics.gauge(
             "coordinator_topic_requests_open",

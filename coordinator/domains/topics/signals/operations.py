@@ -11,7 +11,7 @@ from coordinator.api.route import Route
 from coordinator.domains.topics.patterns import check_pattern
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.domains.topics.signals.exchange import exchange_of
-from coordinator.domains.topics.signals.servers import QuestionServer
+from coordinator.domains.topics.signals.servers import ServingStream
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
@@ -108,7 +108,7 @@ def _open_stream(
 
 def _serve_drain(connection: Connection, id: int, request: TopicDrain) -> None:
     server = connection.streams.get(request.stream)
-    if isinstance(server, QuestionServer):
+    if isinstance(server, ServingStream):
         server.is_leaving = True
     connection.answer(id, connection.node.keyspace.revision, None)
 

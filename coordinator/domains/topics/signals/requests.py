@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
 from coordinator.domains.topics.signals.between_members import Answered, PassedRequest
-from coordinator.domains.topics.signals.servers import QuestionTimer
+from coordinator.domains.topics.signals.servers import RequestTimer
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
@@ -29,7 +29,7 @@ from coordinator_sdk.protocol.signals import TopicAnswer, TopicQuestion, TopicRe
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.domains.topics.signals.servers import QuestionServer, Servers
+    from coordinator.domains.topics.signals.servers import Servers, ServingStream
 
 OPEN_BYTES_MAX: Final = 256 << 20
 """Most memory that the open requests of a member may take."""
@@ -86,7 +86,7 @@ class _OpenRequest:
     request: TopicRequest
     size: int
     deadline: float
-    timer: QuestionTimer
+    timer: RequestTimer
     at: int = 0
     tried: set[int] = field(default_factory=set)
     is_busy: bool = False
@@ -115,7 +115,7 @@ class Requests:
         others: Others,
         *,
         now: Callable[[], float],
-        call_later: Callable[..., QuestionTimer],
+        call_later: Callable[..., RequestTimer],
         draw: Callable[[], int],
     ) -> None:
         self.outcomes: Counter[str] = Counter()
@@ -195,7 +195,7 @@ class Requests:
             return "unavailable", Unavailable(text)
         return "not_served", NotServed(f"nobody serves {topic!r}", topic=topic)
 
-    def _choose(self, question: _OpenRequest) -> tuple[int, QuestionServer | None]:
+    def _choose(self, question: _OpenRequest) -> tuple[int, ServingStream | None]:
         """Choose the member to ask next: the one whose servers are least busy, as far as known.
 
         Returns:
@@ -205,14 +205,14 @@ class Requests:
         namespace, topic = request.namespace, request.topic
         # The lowest wins: (has declined lately, open requests, is remote, member id).
         best: tuple[bool, int, bool, int] | None = None
-        server: QuestionServer | None = None
+        server: ServingStream | None = None
         if self._own not in question.tried:
             servers = self._servers(namespace)
             if servers is not None:
                 server, is_served = servers.find(topic)
                 question.is_busy = question.is_busy or (is_served and server is None)
             if server is not None:
-                best = False, len(server.questions), False, self._own
+                best = False, len(server.pending), False, self._own
         for member in self._others.present():
             if member not in question.tried:
                 has_declined = self._declined.get((member, namespace, topic), 0.0) > self._now()

@@ -1,6 +1,10 @@
-"""The servers of requests at this member, and the requests that they have: their questions.
+"""This member's request handlers and their pending requests.
 
-No clock, no I/O: the timers of the loop and the connections are passed in.
+A *server* here is a client's handler for the requests of a topic pattern. It receives each request
+on its stream as a `TopicQuestion`, whose ``question`` field is the request's ID. The request is
+*pending* until it is answered, returned or timed out, or until the stream closes.
+
+This module uses no clock and no I/O: timers and connections are passed in.
 """
 
 from __future__ import annotations
@@ -16,23 +20,25 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.signals import TopicQuestion
 
 
-class QuestionTimer(Protocol):
+class RequestTimer(Protocol):
     """A timer of the event loop."""
 
     def cancel(self) -> None:
-        """Cancel it."""
+        """Cancel the timer."""
 
 
-class QuestionServer:
+class ServingStream:
     """The stream of one server; the connection controls it with `credit` and `cancel`.
 
     Attributes:
-        pattern: The topics whose requests it takes.
-        questions: The names of its unanswered questions, oldest first.
-        is_leaving: Whether it gets no more questions: it is draining, or has returned one unread.
+        outlet: The connection that carries the stream.
+        id: The stream's ID on that connection.
+        pattern: The topics whose requests the server handles.
+        pending: The IDs of its pending requests, oldest first.
+        is_leaving: Whether it gets no more requests: it is draining, or has returned one unread.
     """
 
-    __slots__ = ("_budget", "_servers", "id", "is_leaving", "outlet", "pattern", "questions")
+    __slots__ = ("_credit", "_servers", "id", "is_leaving", "outlet", "pattern", "pending")
 
     def __init__(
         self, servers: Servers, outlet: Outlet, id: int, pattern: str, credit: int
@@ -40,38 +46,38 @@ class QuestionServer:
         self.outlet = outlet
         self.id = id
         self.pattern = pattern
-        self.questions: dict[str, None] = {}
+        self.pending: dict[str, None] = {}
         self.is_leaving = False
-        self._budget = credit or None
-        """How many more questions it takes; None for any number."""
+        self._credit = credit or None
+        """How many more requests may be sent, or None if there is no limit."""
         self._servers = servers
 
     @property
     def is_free(self) -> bool:
-        """Whether it can be sent another question."""
-        return self._budget != 0 and not self.outlet.is_full and not self.is_leaving
+        """Whether the server can accept another request."""
+        return self._credit != 0 and not self.outlet.is_full and not self.is_leaving
 
     def send(self, question: TopicQuestion) -> None:
-        """Send it a question, which counts as its own until it is answered or times out."""
-        if self._budget is not None:
-            self._budget -= 1
-        self.questions[question.question] = None
+        """Send a request to the server, and record it as pending."""
+        if self._credit is not None:
+            self._credit -= 1
+        self.pending[question.question] = None
         self._servers.assign(self, question)
         self.outlet.send([self.id], question)
 
     def credit(self, amount: int) -> None:
-        """Allow ``amount`` more questions."""
-        if self._budget is not None:
-            self._budget += amount
+        """Allow ``amount`` more requests."""
+        if self._credit is not None:
+            self._credit += amount
 
     def cancel(self) -> None:
-        """Stop serving; its unanswered questions are abandoned."""
+        """Remove the server, and abandon its pending requests."""
         self._servers.remove(self)
 
 
-class _GivenQuestion(NamedTuple):
-    server: QuestionServer
-    timer: QuestionTimer
+class _PendingRequest(NamedTuple):
+    server: ServingStream
+    timer: RequestTimer
 
 
 class Servers:
@@ -79,67 +85,75 @@ class Servers:
 
     Args:
         call_later: The event loop's ``call_later``.
-        abandoned: Called with the name of each question whose server has gone without answering.
+        abandoned: Called with the ID of each pending request of a server that is removed.
         on_idle: Called when the last server is removed.
 
     Attributes:
-        members: All servers, oldest first.
+        streams: The streams of all servers, oldest first.
     """
 
     def __init__(
         self,
-        call_later: Callable[..., QuestionTimer],
+        call_later: Callable[..., RequestTimer],
         abandoned: Callable[[str], None],
         on_idle: Callable[[], None],
     ) -> None:
-        self.members: dict[QuestionServer, None] = {}
+        self.streams: dict[ServingStream, None] = {}
         self._call_later = call_later
         self._abandoned = abandoned
         self._on_idle = on_idle
-        self._patterns: Patterns[QuestionServer] = Patterns()
-        self._held: dict[str, _GivenQuestion] = {}
+        self._patterns: Patterns[ServingStream] = Patterns()
+        self._pending: dict[str, _PendingRequest] = {}
 
-    def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> QuestionServer:
+    def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> ServingStream:
         """Add a stream of a connection as a server."""
-        server = QuestionServer(self, outlet, id, pattern, credit)
-        self.members[server] = None
+        server = ServingStream(self, outlet, id, pattern, credit)
+        self.streams[server] = None
         self._patterns.add(pattern, server)
         return server
 
-    def remove(self, server: QuestionServer) -> None:
-        """Remove a server, and report its questions as abandoned."""
-        if server not in self.members:
+    def remove(self, server: ServingStream) -> None:
+        """Remove a server, and report its pending requests as abandoned."""
+        if server not in self.streams:
             return
-        del self.members[server]
+        del self.streams[server]
         self._patterns.remove(server.pattern, server)
-        for name in list(server.questions):
-            self.settle(name)
-            self._abandoned(name)
-        if not self.members:
+        for request_id in list(server.pending):
+            self.settle(request_id)
+            self._abandoned(request_id)
+        if not self.streams:
             self._on_idle()
 
-    def find(self, topic: str) -> tuple[QuestionServer | None, bool]:
-        """Find the free server of a topic that has the fewest questions.
+    def find(self, topic: str) -> tuple[ServingStream | None, bool]:
+        """Find the free server of a topic that has the fewest pending requests.
 
         Returns:
-            The server, None if none is free; and whether the topic has a server that stays.
+            The server, or None if none is free, and whether the topic has any server that is not
+            leaving. The second value distinguishes a busy topic from one that nobody serves.
         """
         servers = self._patterns.match(topic)
         free = [server for server in servers if server.is_free]
         is_served = not all(server.is_leaving for server in servers)
-        return min(free, key=lambda server: len(server.questions), default=None), is_served
+        return min(free, key=lambda server: len(server.pending), default=None), is_served
 
-    def assign(self, server: QuestionServer, question: TopicQuestion) -> None:
-        """Record which server has a question, until it times out."""
-        name = question.question
-        timer = self._call_later(question.timeout_ms / 1000, self.settle, name)
-        self._held[name] = _GivenQuestion(server, timer)
-        self._patterns.add(server.pattern, server)  # Round robin among equally busy servers.
+    def assign(self, server: ServingStream, question: TopicQuestion) -> None:
+        """Record a request as pending at a server, and start its timeout."""
+        request_id = question.question
+        timer = self._call_later(question.timeout_ms / 1000, self.settle, request_id)
+        self._pending[request_id] = _PendingRequest(server, timer)
+        # Adding the server again moves it to the end, so equally busy servers take turns.
+        self._patterns.add(server.pattern, server)
 
-    def settle(self, name: str, *, is_unused: bool = False) -> None:
-        """Forget a question that is answered, or that nobody waits for any more."""
-        held = self._held.pop(name, None)
-        if held is not None:
-            held.timer.cancel()
-            held.server.questions.pop(name, None)
-            held.server.is_leaving = held.server.is_leaving or is_unused
+    def settle(self, request_id: str, *, is_unused: bool = False) -> None:
+        """Remove a request from the pending ones, if it is among them.
+
+        Args:
+            request_id: The request's ID.
+            is_unused: Whether the server returned the request unread. It then gets no more.
+        """
+        request = self._pending.pop(request_id, None)
+        if request is not None:
+            request.timer.cancel()
+            request.server.pending.pop(request_id, None)
+            if is_unused:
+                request.server.is_leaving = True
