@@ -68,8 +68,8 @@ WRITE_HIGH_BYTES = 262_144
 DECODED_PER_TURN = 64
 """Once this many requests have been decoded, further messages wait for a later turn."""
 _CLOSE = 0x88  # FIN, and the opcode.
-_PING, _PONG = b"\x89\x00", 0x8A
-"""A whole ping, and the first byte of a pong."""
+_PING = b"\x89\x00"  # A whole frame.
+_PONG = 0x8A  # The first byte of a frame.
 _CONTROL = 0x08  # Set in the opcodes of control frames.
 _frame_start = struct.Struct(">BBH").unpack_from
 """Opcode and length, and the two bytes after them, which may hold a longer length."""
