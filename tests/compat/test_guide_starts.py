@@ -20,8 +20,8 @@ ETCDCTL = shutil.which("etcdctl") or ""
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 
 
-async def printed(*command: str, folder: Path) -> str:
-    """Run a command that must end well; give what it prints."""
+async def printed(*command: str, folder: Path, status: int = 0) -> str:
+    """Run a command that must exit with `status`, and return its output."""
     process = await asyncio.create_subprocess_exec(
         *command,
         stdout=asyncio.subprocess.PIPE,
@@ -31,7 +31,7 @@ async def printed(*command: str, folder: Path) -> str:
     )
     async with asyncio.timeout(60):
         out, _ = await process.communicate()
-    assert process.returncode == 0, out.decode()
+    assert process.returncode == status, out.decode()
     return out.decode()
 
 
@@ -111,7 +111,7 @@ async def test_a_start_with_certificates(maker: str, tmp_path: Path) -> None:
             if program[0]:
                 found = await printed(*program, *there, *shown, "put", "k", "v", folder=tmp_path)
                 assert found == "OK\n"
-        with pytest.raises(AssertionError):
-            await printed(*COORDCTL, *there, "get", "k", folder=tmp_path)
+        refusal = await printed(*COORDCTL, *there, "get", "k", folder=tmp_path, status=2)
+        assert "client certificate" in refusal
     finally:
         await stopped(process)

@@ -42,23 +42,23 @@ def test_member_ids_are_those_of_etcd_but_positive():
 
 
 @pytest.mark.parametrize(
-    "text",
+    ("text", "reason"),
     [
-        "",
-        "a",
-        "=http://127.0.0.1:2380",
-        "a=",
-        "a=127.0.0.1:2380",
-        "a=http://127.0.0.1",
-        "a=http://127.0.0.1:2380/path",
-        "a=http://u@127.0.0.1:2380",
-        "a=http://127.0.0.1:x",
-        "a=http://127.0.0.1:2380,b=http://127.0.0.1:2380",
+        ("", "at least one member"),
+        ("a", "NAME=URL"),
+        ("=http://127.0.0.1:2380", "NAME=URL"),
+        ("a=", "invalid peer URL"),
+        ("a=127.0.0.1:2380", "invalid peer URL"),
+        ("a=http://127.0.0.1", "invalid peer URL"),
+        ("a=http://127.0.0.1:2380/path", "invalid peer URL"),
+        ("a=http://u@127.0.0.1:2380", "invalid peer URL"),
+        ("a=http://127.0.0.1:x", "invalid peer URL"),
+        ("a=http://127.0.0.1:2380,b=http://127.0.0.1:2380", "listed twice"),
     ],
 )
-def test_a_malformed_initial_cluster_is_refused(text: str):
+def test_a_malformed_initial_cluster_is_refused(text: str, reason: str):
     """Text that is not a member list is refused, as are two members with the same URL."""
-    with pytest.raises(ValueError, match=r"."):
+    with pytest.raises(ValueError, match=reason):
         InitialCluster.parse(text, "t")
 
 
