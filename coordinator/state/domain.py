@@ -139,9 +139,6 @@ class DomainTxn(Protocol):
     def cancel_timer(self, key: bytes) -> None:
         """Cancel a timer, if there is one."""
 
-    def lease_exists(self, lease: int) -> bool:
-        """Return whether a lease or session exists."""
-
     def sender_may(self, action: str, namespace: str, name: str) -> bool:
         """Return whether the sender of the command is allowed an action.
 

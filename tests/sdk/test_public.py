@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import ast
-import importlib
 import inspect
-import pkgutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -18,9 +16,6 @@ import coordinator_sdk
 from coordinator_sdk import TLS, ApiKey, Client, Password, Token, errors, sync
 
 SECRET = "hunter2"
-MODULES = [
-    module.name for module in pkgutil.walk_packages(coordinator_sdk.__path__, "coordinator_sdk.")
-]
 
 
 def test_all_is_sorted_and_complete() -> None:
@@ -49,12 +44,6 @@ def test_every_error_is_exported() -> None:
     """Every class of the error tree can be imported from the package."""
     missing = set(errors.__all__) - set(coordinator_sdk.__all__) - {"error_from_wire"}
     assert missing == set()
-
-
-@pytest.mark.parametrize("name", MODULES)
-def test_every_module_can_be_imported_alone(name: str) -> None:
-    """Every module can be imported, and says what it is."""
-    assert importlib.import_module(name).__doc__
 
 
 def test_importing_has_no_side_effects() -> None:

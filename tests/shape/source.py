@@ -32,11 +32,6 @@ class Source:
     text: str
     tree: ast.Module
 
-    @property
-    def lines(self) -> int:
-        """How long the file is."""
-        return self.text.count("\n")
-
 
 @functools.cache
 def files() -> tuple[str, ...]:

@@ -58,7 +58,7 @@ def test_the_page_of_the_sdk_shows_every_package() -> None:
     [
         ("`tests/shape/source.py`", True),
         ("`shape/source.py:parse`", True),
-        ("`shape/source.py:Source.lines`", True),
+        ("`shape/purity.py:_SetNames.__init__`", True),
         ("`shape/source.py:Source`", True),
         ("`shape/source.py:vanished`", False),
         ("`shape/vanished.py`", False),

@@ -140,11 +140,6 @@ def derive_status(instance: Instance, sources: StatusSources) -> None:
     instance.status_after_probe = unprobed if sources.probe and unprobed in DEFAULT_STATUSES else ""
 
 
-def is_probe_failing(instance: Instance) -> bool:
-    """Return whether the last recorded result of an instance's probe is a failure."""
-    return bool(instance.sources.probe if instance.sources else instance.status_after_probe)
-
-
 def apply_probe_result(instance: Instance, reason: str) -> bool:
     """Apply the result of a probe to an instance; return whether the instance has changed.
 

@@ -232,10 +232,6 @@ class EntryTxn:
         """Return the index of the entry that granted a lease; 0 if it does not exist."""
         return granted_at(self.machine.keyspace.leases.get(lease))
 
-    def lease_exists(self, lease: int) -> bool:
-        """Return whether a lease or session exists."""
-        return self.machine.keyspace.leases.get(lease) is not None
-
     def session_exists(self, session: int) -> bool:
         """Return whether a lease exists and is a session."""
         lease = self.machine.keyspace.leases.get(session)
