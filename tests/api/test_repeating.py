@@ -8,7 +8,7 @@ from typing import Any
 
 from coordinator.api.registry import Change
 from coordinator.domains import apis
-from coordinator_sdk._connection.calls import NOBODY, call_for
+from coordinator_sdk._connection.calls import DISCARD, call_for
 from coordinator_sdk._connection.conversation import Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy
 from coordinator_sdk.protocol import REQUESTS
@@ -22,7 +22,7 @@ def sent_again(kind: type[Any]) -> bool:
     session.greet(HelloResult(1, client=5, resumed=False, cluster=1, member=1), 0.0)
     required = len(kind.__struct_fields__) - len(kind.__struct_defaults__)
     body = kind(*[None] * required)
-    session.submit(call_for(body, NOBODY))
+    session.submit(call_for(body, DISCARD))
     first = session.take(0.0)
     assert first is not None
     assert [sent for _, sent in first[1]] == [body]

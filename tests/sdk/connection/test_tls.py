@@ -157,7 +157,7 @@ async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
 async def test_renewed_files_are_read_at_the_next_connection(authority: Authority) -> None:
     """A running client keeps working after its certificate and the CA have been replaced."""
     cert, key = authority.issue("client")
-    ca = authority.folder / "trusted.pem"
+    ca = str(authority.folder / "trusted.pem")
     shutil.copy(authority.file, ca)
     later = Authority(authority.folder / "later", "later")
     tls = TLS(ca=ca, cert=cert, key=key)
