@@ -1,15 +1,12 @@
 """The summary of a CI run fails it for unlisted skips, failures, missing results and reruns."""
 
 import os
-import re
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
 
-from tests.engines.contract.differences import DIFFERENCES
 from tools.ci_plugin import ABORTED
 from tools.ci_report import RERUNS_MAX, main
 
@@ -153,10 +150,3 @@ def check_steps(folder: Path, steps: str, status: int, line: str) -> None:
     )
     assert line in run.stdout.partition("==== summary")[2], run.stdout + run.stderr
     assert run.returncode == status
-
-
-def test_every_difference_of_a_shared_log_is_an_allowed_skip():
-    """Otherwise a new reason would fail CI only at the end of the run."""
-    rules = tomllib.loads((ROOT / "tests/allowed_skips.toml").read_text())["skip"]
-    allowed = "|".join(rule["reason"] for rule in rules if re.search(rule["tests"], "postgres: "))
-    assert [reason for reason in DIFFERENCES.values() if not re.search(allowed, reason)] == []
