@@ -127,7 +127,7 @@ class Connector:
                     break
                 self._rotation.advance()
                 if (tried := tried + 1) >= len(self._rotation.all):
-                    rounds = rounds + 1
+                    rounds += 1
                     tried = 0
                     refusal = self._refusal()
                     self._refusals = {}
