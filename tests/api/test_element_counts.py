@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import Struct
 from pydantic import ValidationError
 
 from coordinator.api.element_counts import LEASES_PER_RENEWAL, check_counts
@@ -78,8 +79,11 @@ def test_grpc_counts_before_it_translates() -> None:
 @pytest.mark.parametrize("codec", [JSON, MSGPACK], ids=["json", "msgpack"])
 def test_a_positional_frame_loses_only_the_requests_with_too_many_elements(codec: Codec) -> None:
     """Large requests within their limits are decoded."""
-    accepted = [Put(b"k", bytes(100_000)), LeaseKeepAlive([1 << 60] * LEASES_PER_RENEWAL)]
-    refused = [
+    accepted: list[Struct] = [
+        Put(b"k", bytes(100_000)),
+        LeaseKeepAlive([1 << 60] * LEASES_PER_RENEWAL),
+    ]
+    refused: list[Struct] = [
         Txn(failure=[Txn()] * MANY),
         LeaseKeepAlive([1 << 60] * (LEASES_PER_RENEWAL + 1)),
         SessionOpen(1000, metadata=dict.fromkeys(map(str, range(MANY)), "")),
