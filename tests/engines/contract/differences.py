@@ -17,6 +17,7 @@ NO_PEERS: Final = "replicas have no links that could be cut"
 NO_LOG: Final = "a data directory made of a backup is for a member that keeps a log of its own"
 SIZE: Final = "a change has to fit into a batch of 1 MiB, so that other systems take it"
 SKIPS_TIME: Final = "replicas take the time that this test skips for an outage of their log"
+SILENT: Final = "requests to a silent replica time out until it is considered stopped"
 BEGINS_ANEW: Final = (
     "a replica whose state is wrong stops, and takes it from the log when it starts again"
 )
@@ -71,6 +72,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/server/etcd/test_kv.py::test_large_requests_have_a_limit": SIZE,
     "tests/sdk/test_config.py::test_the_archive_is_bounded_and_deleted_with_its_document": SIZE,
     "tests/sdk/test_config.py::test_the_archive_takes_what_fits_into_a_request": SIZE,
+    "tests/sdk/topics/test_signals.py::test_not_served_waits_for_a_member": SILENT,
 }
 """By the beginning of a test's id."""
 
