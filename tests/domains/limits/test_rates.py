@@ -15,6 +15,7 @@ import pytest
 from coordinator.api.reading import NowView
 from coordinator.domains.limits.budgets import BUDGETS
 from coordinator.domains.limits.refills import Refills
+from coordinator_sdk import RetryPolicy
 from coordinator_sdk._grants import grants
 from coordinator_sdk.errors import AcquireTimeout, CoordinatorError, UpgradeNeeded
 from coordinator_sdk.limits import Budget, RateLimits
@@ -50,6 +51,7 @@ class Link:
 
     connected, closed, closing, leaderless = True, False, False, None
     hello = SimpleNamespace(features=[GRANTS])
+    policy = RetryPolicy()
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop, self.requests, self.is_old = loop, 0, False
@@ -94,6 +96,9 @@ class Link:
     def send_and_forget(self, body: Any, limit: float | None = None, stream: Any = None) -> None:
         self.requests += 1
         self.loop.call_later(LATENCY + self.requests * 1e-9, self._apply, body, stream)
+
+    def send_if_open(self, body: Any, sink: Any, limit: float | None) -> None:
+        self.send_and_forget(body)
 
     def call_uncancellable(self, body: LimitCharge, limit: float) -> asyncio.Future[None]:
         answer = self.loop.create_future()
