@@ -34,6 +34,7 @@ FRAME_BYTES: Final = 4 << 20
 BUSY_MS: Final = 20
 """Entries that follow each other within this time count as a steady stream of writes."""
 MSG_APP: Final = MessageType.MSG_APP
+_ACKNOWLEDGMENTS: Final = (MessageType.MSG_APP_RESP, MessageType.MSG_HEARTBEAT_RESP)
 
 
 class Outbox:
@@ -115,7 +116,11 @@ class Outbox:
             elif self._is_busy and not self._awaits_commit(member, message.commit):
                 self.commits[member] = message
                 return
-        self._frame(member).messages.append(message)
+        messages = self._frame(member).messages
+        if messages and _supersedes(message, messages[-1]):
+            messages[-1] = message
+        else:
+            messages.append(message)
 
     def _awaits_commit(self, member: int, commit: int) -> bool:
         """Whether a follower's clients wait for a commit; notes that ``commit`` is sent now."""
@@ -162,6 +167,20 @@ class Outbox:
             if lost or not self._network.send(member, data):
                 lost.append(part)
         return lost
+
+
+def _supersedes(later: Message, earlier: Message) -> bool:
+    """Return whether an acknowledgment makes an earlier one redundant.
+
+    A member whose disk has stalled for minutes would otherwise send thousands of them at once.
+    """
+    return (
+        later.type in _ACKNOWLEDGMENTS
+        and later.type is earlier.type
+        and later.term == earlier.term
+        and later.index >= earlier.index
+        and not (later.reject or earlier.reject)
+    )
 
 
 def _parts(frame: PeerFrame) -> Iterator[tuple[PeerFrame, bytes]]:

@@ -154,3 +154,16 @@ async def test_the_last_commit_is_sent_without_another_write():
     one.peers.send([])
     assert [to for to, _ in one.network.sent] == [2, 3]
     assert one.outbox.commits == {}
+
+
+def test_only_the_last_of_consecutive_acknowledgments_is_sent():
+    """A backlog of acknowledgments becomes one message, but no rejection is dropped."""
+    one = One()
+    rejection = Message(MessageType.MSG_APP_RESP, 2, term=3, reject=True)
+    appends = [Message(MessageType.MSG_APP_RESP, 2, term=3, index=index) for index in range(100)]
+    beats = [
+        Message(MessageType.MSG_HEARTBEAT_RESP, 2, term=3, context=b"%d" % n) for n in range(9)
+    ]
+    for message in (rejection, *appends, *beats):
+        one.outbox.add(message)
+    assert one.outbox.frames[2].messages == [rejection, appends[-1], beats[-1]]
