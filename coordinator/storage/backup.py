@@ -12,17 +12,16 @@ import asyncio
 import hashlib
 import os
 import shutil
-import sqlite3
 from collections.abc import Mapping
-from contextlib import closing
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+from sqlalchemy import exc, func, select
 
 from coordinator.state.permissions import records as auth_records
 from coordinator.storage import schema, tables
-from coordinator.storage.engine import connect_immutable, sqlite_errors, translate_sqlite
+from coordinator.storage.engine import connect_blocking, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StateDamaged, StorageFailed
 from coordinator.storage.files import (
     DiskFiles,
@@ -44,11 +43,14 @@ TRAILER_BYTES: Final = len(MAGIC) + hashlib.sha256().digest_size
 _CHUNK_BYTES: Final = 1 << 20
 _ETCD_MAGIC: Final = bytes.fromhex("edda0ced")
 """The magic number at offset 16 of etcd's snapshot files."""
-_COUNT_KEYS: Final = """
-    SELECT count(*) FROM (
-        SELECT version, max(mod_revision) FROM versions WHERE space = 0 GROUP BY key
-    ) WHERE version > 0
-"""
+# With max(), SQLite takes the other columns from the row that has the maximum.
+_NEWEST_VERSIONS: Final = (
+    select(schema.versions.c.version, func.max(schema.versions.c.mod_revision))
+    .where(schema.versions.c.space == 0)
+    .group_by(schema.versions.c["key"])
+    .subquery()
+)
+_COUNT_KEYS: Final = select(func.count()).where(_NEWEST_VERSIONS.c.version > 0)
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,12 +128,14 @@ def _without_token_keys(part: Path) -> dict[str, object]:
 def _add_facts(part: Path, facts: Mapping[str, object]) -> None:
     facts = {**facts, **_without_token_keys(part)}
     with sqlite_errors(f"writing {part}"):
-        with closing(sqlite3.connect(part, isolation_level=None)) as connection:
-            connection.execute("PRAGMA secure_delete = ON")  # Overwrites the replaced facts.
-            connection.execute("BEGIN")
+        with connect_blocking(part) as connection:
+            connection.exec_driver_sql(
+                "PRAGMA secure_delete = ON"
+            )  # Overwrites the replaced facts.
+            connection.exec_driver_sql("BEGIN")
             encoded = {name: encode_meta(fact) for name, fact in facts.items()}
             tables.set_facts(connection, encoded)
-            connection.execute("COMMIT")
+            connection.exec_driver_sql("COMMIT")
 
 
 def _seal_file(part: Path, final: Path) -> None:
@@ -163,12 +167,12 @@ def verify_backup(path: str | os.PathLike[str]) -> BackupStatus:
         if written_schema not in schema.SCHEMA_REVISIONS:
             raise SchemaTooNew(str(source), str(written_schema), schema.SCHEMA_HEAD)
         facts = select_meta(source)
-        with closing(connect_immutable(source)) as connection:
-            keys = connection.execute(_COUNT_KEYS).fetchone()[0]
-            versions = connection.execute("SELECT count(*) FROM versions").fetchone()[0]
+        with connect_blocking(source, is_immutable=True) as connection:
+            keys = connection.execute(_COUNT_KEYS).scalar_one()
+            versions = connection.execute(schema.COUNT_VERSIONS).scalar_one()
     except StateDamaged as error:
         raise ArchiveDamaged(str(error)) from None
-    except sqlite3.Error as error:
+    except exc.SQLAlchemyError as error:
         raise translate_sqlite(error, f"reading {source}") from error
     revision, compact_revision = _revisions(facts)
     numbers = ("applied_index", "applied_term", "cluster_id")

@@ -7,19 +7,19 @@ to any of these revisions.
 from __future__ import annotations
 
 from bisect import bisect_right
-from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from coordinator.storage.engine import connect_immutable, sqlite_errors
+from coordinator.storage import schema
+from coordinator.storage.engine import connect_blocking, sqlite_errors
 from coordinator.storage.errors import StateDamaged
 from coordinator.storage.state import decode_meta, select_meta
 
 SAMPLE_MS: Final = 1000
 """The time is recorded for one revision per second."""
-_VERSIONS: Final = (
-    "SELECT space, key, mod_revision, version, lease FROM versions ORDER BY mod_revision, sub"
+_VERSIONS: Final = schema.select_all(schema.versions).with_only_columns(
+    *schema.versions.c["space", "key", "mod_revision", "version", "lease"]
 )
 
 
@@ -128,7 +128,7 @@ def differences(path: Path, revision: int) -> Differences:
     then: dict[tuple[int, bytes], bool] = {}
     now: dict[tuple[int, bytes], bool] = {}
     leased: set[bytes] = set()
-    with sqlite_errors(f"reading {path}"), closing(connect_immutable(path)) as connection:
+    with sqlite_errors(f"reading {path}"), connect_blocking(path, is_immutable=True) as connection:
         for space, key, mod_revision, version, lease in connection.execute(_VERSIONS):
             if space and lease:  # Space 0 holds the user keys.
                 leased.add(key)

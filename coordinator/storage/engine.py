@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from sqlalchemy import URL, event, exc
+from sqlalchemy import URL, Connection, NullPool, create_engine, event, exc
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, create_async_engine
 
-from coordinator.storage.connections import AsyncEngine
 from coordinator.storage.errors import REMEDY, DiskFull, StateDamaged, StorageError, StorageFailed
 
 WAL_BYTES: Final = 32 << 20
@@ -60,19 +60,24 @@ def open_engine(path: Path, *, is_scratch: bool = False) -> AsyncEngine:
         is_scratch: Whether the file is worthless until it is complete. It then has no crash
             protection, and the caller must sync it.
     """
-    url = URL.create("sqlite+aiosqlite", database=str(path))
+    url = _url("sqlite+aiosqlite", path, is_immutable=False)
     return _engine(url, _SCRATCH_PRAGMAS if is_scratch else _PRAGMAS)
 
 
 def open_immutable(path: Path) -> AsyncEngine:
     """Return an engine for a database that is not being written; it creates no other files."""
+    return _engine(_url("sqlite+aiosqlite", path, is_immutable=True), _READING_PRAGMAS)
+
+
+def _url(driver: str, path: str | os.PathLike[str], *, is_immutable: bool) -> URL:
+    if not is_immutable:
+        return URL.create(driver, database=os.fspath(path))
     query = {"immutable": "1", "uri": "true"}
-    database = f"file:{quote(str(path))}"
-    return _engine(URL.create("sqlite+aiosqlite", database=database, query=query), _READING_PRAGMAS)
+    return URL.create(driver, database=f"file:{quote(os.fspath(path))}", query=query)
 
 
 def _engine(url: URL, pragmas: tuple[str, ...]) -> AsyncEngine:
-    engine = AsyncEngine(
+    engine = create_async_engine(
         url,
         # We write BEGIN and COMMIT ourselves, instead of letting the driver guess.
         isolation_level="AUTOCOMMIT",
@@ -91,9 +96,20 @@ def _engine(url: URL, pragmas: tuple[str, ...]) -> AsyncEngine:
     return engine
 
 
-def connect_immutable(path: str | os.PathLike[str]) -> sqlite3.Connection:
-    """Open a database that is not being written, without creating any other files."""
-    return sqlite3.connect(f"file:{quote(os.fspath(path))}?immutable=1", uri=True)
+def connect_blocking(path: str | os.PathLike[str], *, is_immutable: bool = False) -> Connection:
+    """Open a single connection for use outside the event loop.
+
+    Args:
+        path: The database.
+        is_immutable: Whether it is not being written, so that SQLite creates no other files.
+    """
+    url = _url("sqlite", path, is_immutable=is_immutable)
+    return create_engine(url, isolation_level="AUTOCOMMIT", poolclass=NullPool).connect()
+
+
+async def driver_of(connection: AsyncConnection) -> Any:
+    """Return the underlying aiosqlite connection."""
+    return (await connection.get_raw_connection()).driver_connection
 
 
 def wal_bytes(path: Path) -> int:

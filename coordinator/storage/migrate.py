@@ -9,25 +9,26 @@ leaves the old schema.
 """
 
 import os
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.storage.engine import (
-    SHRINKABLE,
-    connect_immutable,
-    sqlite_errors,
-    translate_sqlite,
-)
+from sqlalchemy import Connection, column, exc, select, table
+
+from coordinator.storage.engine import SHRINKABLE, connect_blocking, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import SchemaTooNew, StateDamaged, StorageFailed
 from coordinator.storage.files import create_private_file
-from coordinator.storage.schema import SCHEMA_HEAD, SCHEMA_REVISIONS, create_statements
+from coordinator.storage.schema import (
+    SCHEMA_HEAD,
+    SCHEMA_REVISIONS,
+    alembic_version,
+    create_statements,
+)
 
 if TYPE_CHECKING:
     from alembic.config import Config
 
 _PACKAGE: Final = Path(__file__).resolve().parent.parent
+_OBJECT_NAMES: Final = select(table("sqlite_master", column("name")))
 
 
 def migrations_directory() -> Path:
@@ -56,18 +57,17 @@ def schema_revision(path: str | os.PathLike[str], *, is_immutable: bool = False)
     if not Path(path).exists():
         return None
     with sqlite_errors(f"reading {os.fspath(path)}"):
-        connect = connect_immutable if is_immutable else sqlite3.connect
-        with closing(connect(path)) as connection:
+        with connect_blocking(path, is_immutable=is_immutable) as connection:
             return _revision(connection, path)
 
 
-def _revision(connection: sqlite3.Connection, path: str | os.PathLike[str]) -> str | None:
-    names = {row[0] for row in connection.execute("SELECT name FROM sqlite_master")}
+def _revision(connection: Connection, path: str | os.PathLike[str]) -> str | None:
+    names = set(connection.scalars(_OBJECT_NAMES))
     if not names:
         return None
     rows = []
-    if "alembic_version" in names:
-        rows = connection.execute("SELECT version_num FROM alembic_version").fetchall()
+    if alembic_version.name in names:
+        rows = list(connection.execute(select(alembic_version)))
     if len(rows) != 1:
         raise StateDamaged(f"{os.fspath(path)} is not a state database: it has no schema revision")
     return str(rows[0][0])
@@ -99,15 +99,15 @@ def upgrade(path: str | os.PathLike[str], revision: str = SCHEMA_HEAD) -> None:
 def _create(path: Path) -> None:
     try:
         create_private_file(path)
-        with closing(sqlite3.connect(path, isolation_level=None)) as connection:
-            connection.execute(f"PRAGMA {SHRINKABLE}").close()
-            connection.execute("PRAGMA journal_mode = WAL").close()
-            connection.execute("PRAGMA synchronous = FULL").close()
-            connection.execute("BEGIN IMMEDIATE")
+        with connect_blocking(path) as connection:
+            connection.exec_driver_sql(f"PRAGMA {SHRINKABLE}").close()
+            connection.exec_driver_sql("PRAGMA journal_mode = WAL").close()
+            connection.exec_driver_sql("PRAGMA synchronous = FULL").close()
+            connection.exec_driver_sql("BEGIN IMMEDIATE")
             for statement in create_statements():
                 connection.execute(statement)
-            connection.execute("COMMIT")
-    except sqlite3.Error as error:
+            connection.exec_driver_sql("COMMIT")
+    except exc.SQLAlchemyError as error:
         raise translate_sqlite(error, f"creating {path}") from error
     except OSError as error:
         raise StorageFailed(f"creating {path} failed: {error}") from error

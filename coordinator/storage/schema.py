@@ -8,8 +8,21 @@ To add a record table, add a line to `RECORD_TABLES` and write a migration.
 
 from typing import Any, Final
 
-from sqlalchemy import Column, Integer, LargeBinary, MetaData, Table, Text
-from sqlalchemy.dialects import sqlite
+from sqlalchemy import (
+    Column,
+    Executable,
+    Integer,
+    LargeBinary,
+    MetaData,
+    PrimaryKeyConstraint,
+    Select,
+    String,
+    Table,
+    Text,
+    func,
+    insert,
+    select,
+)
 from sqlalchemy.schema import CreateTable
 
 SCHEMA_REVISIONS: Final = ("0001", "0002")
@@ -80,34 +93,23 @@ RECORD_TABLES: Final[dict[str, Table]] = {
 }
 """Record tables, with one key and one opaque value per row, for state outside the keyspace."""
 
-_VERSION_TABLE: Final = (
-    "CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL, "
-    "CONSTRAINT alembic_version_pkc PRIMARY KEY (version_num))"
+alembic_version: Final = Table(
+    "alembic_version",
+    MetaData(),
+    Column("version_num", String(32), nullable=False),
+    PrimaryKeyConstraint("version_num", name="alembic_version_pkc"),
 )
+"""Alembic's record of the schema revision. It is not replicated, so `metadata` omits it."""
+
+COUNT_VERSIONS: Final = select(func.count()).select_from(versions)
 
 
-def create_statements() -> list[str]:
-    """Return the SQL that creates the newest schema in an empty database, with its revision."""
-    dialect = sqlite.dialect()
-    tables = [str(CreateTable(table).compile(dialect=dialect)) for table in metadata.sorted_tables]
-    mark = f"INSERT INTO alembic_version (version_num) VALUES ('{SCHEMA_HEAD}')"
-    return [*tables, _VERSION_TABLE, mark]
+def create_statements() -> list[Executable]:
+    """Return the statements that create the newest schema, with its revision."""
+    tables = [CreateTable(table) for table in (*metadata.sorted_tables, alembic_version)]
+    return [*tables, insert(alembic_version).values(version_num=SCHEMA_HEAD)]
 
 
-def insert_statement(table: Table, verb: str = "INSERT", rows: int = 1) -> str:
-    """Return the SQL that inserts whole rows into a table; `verb` may add OR REPLACE."""
-    marks = ", ".join("?" * len(table.columns))
-    values = ", ".join([f"({marks})"] * rows)
-    return f"{verb} INTO {table.name} ({', '.join(table.columns.keys())}) VALUES {values}"
-
-
-def delete_statement(table: Table) -> str:
-    """Return the SQL that deletes one row of a table by its primary key."""
-    condition = " AND ".join(f"{column.name} = ?" for column in table.primary_key)
-    return f"DELETE FROM {table.name} WHERE {condition}"
-
-
-def select_statement(table: Table) -> str:
-    """Return the SQL that reads all rows of a table in the order of its primary key."""
-    order = ", ".join(column.name for column in table.primary_key)
-    return f"SELECT {', '.join(table.columns.keys())} FROM {table.name} ORDER BY {order}"
+def select_all(table: Table) -> Select[*tuple[Any, ...]]:
+    """Return the query for all rows of a table, in the order of its primary key."""
+    return select(table).order_by(*table.primary_key)

@@ -17,10 +17,11 @@ import os
 from pathlib import Path
 from typing import Final
 
-from sqlalchemy import exc
+from sqlalchemy import exc, insert
+from sqlalchemy.ext.asyncio import AsyncConnection
 
 from coordinator.storage import schema
-from coordinator.storage.connections import AsyncConnection
+from coordinator.storage.bulk import insert_sql
 from coordinator.storage.engine import open_engine, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import ArchiveDamaged, StateDamaged
 from coordinator.storage.files import DiskFiles, create_private_file, discard, os_errors, sync_file
@@ -83,7 +84,7 @@ class SnapshotInstaller:
         header = self._reader.require_complete()
         assert self._connection is not None
         with sqlite_errors(f"writing {self._path}"):
-            await self._connection.execute("COMMIT")
+            await self._connection.exec_driver_sql("COMMIT")
         await self._close()
         await asyncio.to_thread(_sync_file, self._path)
         return header
@@ -106,19 +107,19 @@ class SnapshotInstaller:
             await asyncio.to_thread(_remove_install, self._path)
             await asyncio.to_thread(create_private_file, self._path)
             connection = await self._engine.connect()
-            await connection.execute("BEGIN")
+            await connection.exec_driver_sql("BEGIN")
             for statement in schema.create_statements():
                 await connection.execute(statement)
-            insert = schema.insert_statement(schema.meta)
             if header.facts:
-                await connection.execute(insert, list(header.facts.items()))
+                facts = [{"name": name, "value": value} for name, value in header.facts.items()]
+                await connection.execute(insert(schema.meta), facts)
         return connection
 
     async def _insert(self, connection: AsyncConnection, part: SnapshotRows) -> None:
-        insert = schema.insert_statement(schema.metadata.tables[part.table])
+        statement = insert_sql(schema.metadata.tables[part.table])
         rows = [tuple(row) for row in part.rows]
         try:
-            await connection.execute(insert, rows)
+            await connection.exec_driver_sql(statement, rows)
         except (*_INVALID_ROW_ERRORS, OverflowError) as error:
             raise ArchiveDamaged(f"the snapshot has invalid rows: {error}") from None
         except exc.SQLAlchemyError as error:

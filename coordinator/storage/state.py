@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import chain
 from operator import itemgetter
 from pathlib import Path
@@ -19,13 +19,16 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
+from sqlalchemy import exc, func, select, text
 
 from coordinator.storage import schema, tables
+from coordinator.storage.bulk import LOAD_ROWS, delete_sql, insert_sql, stream_rows
 from coordinator.storage.engine import (
     BUSY_TIMEOUT,
     CACHE,
     SMALL_CACHE,
-    connect_immutable,
+    connect_blocking,
+    driver_of,
     open_engine,
     open_immutable,
     sqlite_errors,
@@ -36,18 +39,17 @@ from coordinator.storage.errors import (
     MetadataDamaged,
     StateDamaged,
     StorageClosed,
-    StorageError,
 )
 from coordinator.storage.files import translate
 from coordinator.storage.migrate import upgrade
 from coordinator.storage.paced_copy import PacedCopy, steps_between_checks
-from coordinator.storage.queries import LOAD_ROWS, execute, roll_back, stream_rows
 from coordinator.storage.upkeep import make_shrinkable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 
-    from coordinator.storage.connections import AsyncConnection, AsyncEngine
+    from sqlalchemy import Executable
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 VersionRow = tuple[int, int, int, bytes, int, int, int, bytes]
 """(mod_revision, sub, space, key, create_revision, version, lease, value)"""
@@ -80,18 +82,16 @@ ROWS_PER_INSERT: Final = 50
 READERS_MAX: Final = 4
 """The limit of concurrent queries, each with its own connection and thread; more are queued."""
 
-_SIZES: Final = (
+_SIZES: Final = text(
     "SELECT page_count * page_size, freelist_count * page_size "
     "FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
 )
 
 _IDS_PER_QUERY: Final = 400
-_SELECT_VERSIONS: Final = schema.select_statement(schema.versions)
-_INSERT_VERSION: Final = schema.insert_statement(schema.versions, "INSERT OR REPLACE")
-_INSERT_VERSIONS: Final = schema.insert_statement(
-    schema.versions, "INSERT OR REPLACE", rows=ROWS_PER_INSERT
-)
-_DELETE_VERSION: Final = schema.delete_statement(schema.versions)
+_SELECT_META: Final = schema.select_all(schema.meta)
+_SELECT_VERSIONS: Final = schema.select_all(schema.versions)
+_ANY_READ: Final = select(1).select_from(schema.meta).limit(1)
+
 encode_meta: Final = msgspec.msgpack.Encoder().encode
 """Encodes a metadata value for storage."""
 
@@ -225,7 +225,7 @@ class StateStore:
 
     async def load_meta(self) -> dict[str, Any]:
         """Return all metadata, except the digests that `verify` compares."""
-        rows = await self._fetch("SELECT name, value FROM meta", ())
+        rows = await self._fetch(_SELECT_META)
         return _decode_facts(rows)
 
     async def load_table(self, name: str) -> dict[Any, bytes]:
@@ -234,7 +234,7 @@ class StateStore:
         Raises:
             KeyError: There is no such table.
         """
-        rows = await self._fetch(schema.select_statement(schema.RECORD_TABLES[name]), ())
+        rows = await self._fetch(schema.select_all(schema.RECORD_TABLES[name]))
         return dict(rows)
 
     async def load_records(
@@ -245,15 +245,15 @@ class StateStore:
         Raises:
             KeyError: There is no such table.
         """
-        query = schema.select_statement(schema.RECORD_TABLES[name])
+        table = schema.RECORD_TABLES[name]
         async with self.snapshot() as connection:
-            async for rows in stream_rows(connection, query, batch_rows):
+            async for rows in stream_rows(connection, table, batch_rows):
                 yield rows
 
     async def load_versions(self, batch_rows: int = LOAD_ROWS) -> AsyncIterator[list[VersionRow]]:
         """Yield all versions in the order of (mod_revision, sub), in lists of `batch_rows`."""
         async with self.snapshot() as connection:
-            async for rows in stream_rows(connection, _SELECT_VERSIONS, batch_rows):
+            async for rows in stream_rows(connection, schema.versions, batch_rows):
                 yield rows
 
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
@@ -262,13 +262,15 @@ class StateStore:
         for start in range(0, len(ids), _IDS_PER_QUERY):
             part = ids[start : start + _IDS_PER_QUERY]
             marks = ", ".join(["(?, ?)"] * len(part))
-            # CROSS JOIN keeps SQLite from scanning the versions for each pair.
-            rows = await self._fetch(
+            # With Core's `IN` on pairs, SQLite 3.40 scans all versions. CROSS JOIN prevents that.
+            query = (
                 f"WITH wanted(revision, part) AS (VALUES {marks}) "
                 "SELECT mod_revision, sub, value FROM wanted CROSS JOIN versions "
-                "ON mod_revision = revision AND sub = part",
-                tuple(number for pair in part for number in pair),
+                "ON mod_revision = revision AND sub = part"
             )
+            async with self._readers, self._lend() as connection:
+                result = await connection.exec_driver_sql(query, tuple(chain.from_iterable(part)))
+            rows = result.all()
             values.update(((mod_revision, sub), value) for mod_revision, sub, value in rows)
         return [values.get(pair) for pair in ids]
 
@@ -278,10 +280,11 @@ class StateStore:
         Raises:
             KeyError: There is no such table.
         """
-        records: dict[Any, bytes] = {}
-        for query, part in tables.select_by_keys(schema.RECORD_TABLES[name], keys):
-            records.update(await self._fetch(query, part))
-        return records
+        table = schema.RECORD_TABLES[name]
+        if not keys:
+            return {}
+        async with self._readers, self._lend() as connection:
+            return dict(await tables.fetch_by_keys(connection, table, keys))
 
     async def fetch_revisions(self, first: int, last: int, limit: int) -> list[VersionRow]:
         """Return the versions of a range of revisions, in order.
@@ -293,17 +296,19 @@ class StateStore:
                 Only whole revisions are returned, and at least one if the range has any. To read
                 all, continue after the last row's revision until the result is empty.
         """
-        sizes = await self._fetch(_RANGE_SIZES, (first, last, limit))
+        columns = schema.versions.c
+        in_range = _SELECT_VERSIONS.where(columns.mod_revision.between(first, last))
+        value_sizes = in_range.with_only_columns(func.length(columns.value))
+        sizes = await self._fetch(value_sizes.limit(limit))
         total = 0
         for count, (size,) in enumerate(sizes, 1):
             total += size
             if total >= REVISIONS_BYTES:
                 limit = count
                 break
-        query = f"{_RANGE} ORDER BY mod_revision, sub LIMIT ?"
-        rows: list[VersionRow] = await self._fetch(query, (first, last, limit + 1))
+        rows: list[VersionRow] = await self._fetch(in_range.limit(limit + 1))
         if len(rows) > limit and rows[0][0] == rows[-1][0]:
-            return await self._fetch(f"{_RANGE} ORDER BY sub", (rows[0][0], rows[0][0]))
+            return await self._fetch(_SELECT_VERSIONS.where(columns.mod_revision == rows[0][0]))
         return whole_revisions(rows, limit)
 
     async def dump(
@@ -315,13 +320,10 @@ class StateStore:
         is. Later pieces have about `batch_bytes`.
         """
         async with self.snapshot() as connection:
-            yield (
-                str(schema.meta.name),
-                await execute(connection, schema.select_statement(schema.meta)),
-            )
+            facts = await connection.execute(_SELECT_META)
+            yield str(schema.meta.name), [tuple(row) for row in facts]
             for table in (schema.versions, *schema.RECORD_TABLES.values()):
-                query = schema.select_statement(table)
-                async for rows in stream_rows(connection, query, batch_bytes=batch_bytes):
+                async for rows in stream_rows(connection, table, batch_bytes=batch_bytes):
                     yield str(table.name), rows
 
     async def verify(self) -> None:
@@ -341,12 +343,12 @@ class StateStore:
         """
         async with self._lend() as connection:
             try:
-                await execute(connection, "BEGIN")
+                await connection.exec_driver_sql("BEGIN")
                 # A transaction sees the state at its first read, not at its BEGIN.
-                await execute(connection, "SELECT 1 FROM meta LIMIT 1")
+                await connection.execute(_ANY_READ)
                 yield connection
             finally:
-                await asyncio.shield(roll_back(connection))
+                await asyncio.shield(_roll_back(connection))
 
     # Writing.
 
@@ -381,8 +383,8 @@ class StateStore:
         async with self._writing:
             started = perf_counter()
             with sqlite_errors(f"writing {self.path}"):
-                driver = await self._writer.driver()
-                await execute(self._writer, "BEGIN IMMEDIATE")
+                driver = await driver_of(self._writer)
+                await self._writer.exec_driver_sql("BEGIN IMMEDIATE")
                 try:
                     previous, self._digests = self._digests, None
                     digests = await tables.updated_digests(self._writer, previous, records, index)
@@ -391,11 +393,12 @@ class StateStore:
                     # Use the driver directly: SQLAlchemy would copy every row on the event loop.
                     for statement, rows in statements:
                         await driver.executemany(statement, rows)
-                    await self._writer.execute("COMMIT")
+                    await self._writer.exec_driver_sql("COMMIT")
                 except BaseException:
-                    await roll_back(self._writer)
+                    await _roll_back(self._writer)
                     raise
-            self.durable_index, self._digests = index, digests
+            self.durable_index = index
+            self._digests = digests
             if self.on_commit is not None:
                 self.on_commit(perf_counter() - started)
 
@@ -403,7 +406,7 @@ class StateStore:
 
     async def measure(self) -> tuple[int, int]:
         """Return the size of the database in bytes, and how many of them are unused."""
-        ((size, unused),) = await self._fetch(_SIZES, ())
+        ((size, unused),) = await self._fetch(_SIZES)
         return size, unused
 
     async def shrink(self, size: int) -> None:
@@ -425,7 +428,7 @@ class StateStore:
             self._require_open()
             with sqlite_errors(f"shrinking {self.path}"):
                 # Run as a script: a single statement without columns would stop after one page.
-                await (await self._writer.driver()).executescript(script)
+                await (await driver_of(self._writer)).executescript(script)
 
     async def vacuum_into(self, target: str | os.PathLike[str]) -> None:
         """Write a compact copy of the database to an empty file, in portions.
@@ -435,37 +438,41 @@ class StateStore:
             StorageFailed: The copy could not be written.
         """
         async with self._lend() as connection:
-            driver = await connection.driver()
-            ((size, _),) = await execute(connection, _SIZES)
-            ((rows,),) = await execute(connection, "SELECT count(*) FROM versions")
+            driver = await driver_of(connection)
+            size = (await connection.execute(_SIZES)).scalar_one()
+            rows = (await connection.execute(schema.COUNT_VERSIONS)).scalar_one()
             with PacedCopy(target) as copy:
                 steps = steps_between_checks(size, rows)
                 await driver.set_progress_handler(copy.sync_if_grown, steps)
-                await execute(connection, f"PRAGMA {SMALL_CACHE}")
+                await connection.exec_driver_sql(f"PRAGMA {SMALL_CACHE}")
                 try:
-                    await execute(connection, "VACUUM INTO ?", (os.fspath(target),))
+                    await connection.exec_driver_sql("VACUUM INTO ?", (os.fspath(target),))
                 except asyncio.CancelledError:
                     # Otherwise `close` would have to wait for the rest of the copy.
                     await driver.interrupt()
                     raise
-                except StorageError:
+                except exc.DBAPIError:
                     if copy.error is not None:
                         raise translate(copy.error, f"writing {target}") from copy.error
                     raise
                 finally:
                     await driver.set_progress_handler(None, 0)
-                    await execute(connection, f"PRAGMA {CACHE}")
+                    await connection.exec_driver_sql(f"PRAGMA {CACHE}")
 
     @asynccontextmanager
     async def _lend(self) -> AsyncIterator[AsyncConnection]:
-        """Lend a connection to one reader, which may be cancelled at any time."""
+        """Lend a connection to one reader, which may be cancelled at any time.
+
+        Database errors in the block are raised as storage errors.
+        """
         self._require_open()
         self._lent += 1
         self._is_idle.clear()
         try:
             connection = await self._connect()
             try:
-                yield connection
+                with sqlite_errors("using the state database"):
+                    yield connection
             finally:
                 await asyncio.shield(connection.close())
         finally:
@@ -481,16 +488,17 @@ class StateStore:
         with sqlite_errors(f"opening {self.path}"):
             return await self._engine.connect()
 
-    async def _fetch(self, query: str, parameters: tuple[Any, ...]) -> list[Any]:
+    async def _fetch(self, query: Executable) -> list[Any]:
+        """Run a query, and return its rows as plain tuples."""
         async with self._readers, self._lend() as connection:
-            return await execute(connection, query, parameters)
+            result = await connection.execute(query)
+        return [tuple(row) for row in result.all()]
 
 
-_RANGE: Final = f"{_SELECT_VERSIONS.partition(' ORDER')[0]} WHERE mod_revision BETWEEN ? AND ?"
-_RANGE_SIZES: Final = (
-    "SELECT length(value) FROM versions WHERE mod_revision BETWEEN ? AND ? "
-    "ORDER BY mod_revision, sub LIMIT ?"
-)
+async def _roll_back(connection: AsyncConnection) -> None:
+    """End a transaction, unless SQLite has ended it already."""
+    with suppress(exc.SQLAlchemyError):  # The caller reports the original error instead.
+        await connection.exec_driver_sql("ROLLBACK")
 
 
 def whole_revisions(rows: list[VersionRow], limit: int) -> list[VersionRow]:
@@ -514,12 +522,12 @@ def select_meta(path: Path) -> dict[str, Any]:
         StateDamaged: The file is not a state database, or is damaged.
         StorageFailed: It cannot be read.
     """
-    with sqlite_errors(f"reading {path}"), closing(connect_immutable(path)) as connection:
-        rows = connection.execute("SELECT name, value FROM meta").fetchall()
+    with sqlite_errors(f"reading {path}"), connect_blocking(path, is_immutable=True) as connection:
+        rows = connection.execute(_SELECT_META).all()
     return _decode_facts(rows)
 
 
-def _decode_facts(rows: Iterable[tuple[str, bytes]]) -> dict[str, Any]:
+def _decode_facts(rows: Iterable[Sequence[Any]]) -> dict[str, Any]:
     try:
         return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_FACT}
     except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
@@ -538,10 +546,10 @@ def _statements(
         starts = range(0, whole, ROWS_PER_INSERT)
         # A generator, so that the database thread joins the rows and not the event loop.
         together = (chain.from_iterable(versions[at : at + ROWS_PER_INSERT]) for at in starts)
-        yield _INSERT_VERSIONS, map(tuple, together)
+        yield insert_sql(schema.versions, replaces=True, rows=ROWS_PER_INSERT), map(tuple, together)
     if len(versions) > whole:
-        yield _INSERT_VERSION, versions[whole:]
+        yield insert_sql(schema.versions, replaces=True), versions[whole:]
     if batch.drop_versions:
-        yield _DELETE_VERSION, batch.drop_versions
+        yield delete_sql(schema.versions), batch.drop_versions
     for name, changed in records.items():
         yield from tables.statements(name, changed)

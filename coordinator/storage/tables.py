@@ -11,23 +11,23 @@ metadata along with the applied index, so if only the index differs, the disk ha
 from __future__ import annotations
 
 import asyncio
+from functools import cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
+from sqlalchemy import bindparam, select
 
 from coordinator.storage import schema
+from coordinator.storage.bulk import delete_sql, insert_sql, stream_rows
 from coordinator.storage.errors import REMEDY, MetadataDamaged, StateDamaged
-from coordinator.storage.queries import stream_rows
 
 if TYPE_CHECKING:
-    import sqlite3
     from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
-    from sqlalchemy import Table
-
-    from coordinator.storage.connections import AsyncConnection
+    from sqlalchemy import Connection, Executable, Table
+    from sqlalchemy.ext.asyncio import AsyncConnection
 
     Records = Mapping[Any, bytes | None]
     """Key → new value of a record, or None to delete it."""
@@ -42,7 +42,7 @@ _KEYS_PER_QUERY: Final = 400
 _MASK: Final = (1 << 64) - 1
 _META: Final = str(schema.meta.name)
 _INDEX: Final = "applied_index"
-_FACTS: Final = f"SELECT name, value FROM meta WHERE name IN ('{_INDEX}', '{DIGESTS_FACT}')"
+_FACTS: Final = select(schema.meta).where(schema.meta.c.name.in_([_INDEX, DIGESTS_FACT]))
 _TABLES: Final = {**schema.RECORD_TABLES, _META: schema.meta}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -63,18 +63,28 @@ def statements(name: str, records: Records) -> Iterable[tuple[str, list[Any]]]:
     upserts = [(key, data) for key, data in records.items() if data is not None]
     deletes = [(key,) for key, data in records.items() if data is None]
     if upserts:
-        yield schema.insert_statement(table, "INSERT OR REPLACE"), upserts
+        yield insert_sql(table, replaces=True), upserts
     if deletes:
-        yield schema.delete_statement(table), deletes
+        yield delete_sql(table), deletes
 
 
-def select_by_keys(table: Table, keys: Sequence[Any]) -> Iterable[tuple[str, tuple[Any, ...]]]:
-    """Yield the queries that read the records with these keys, each with its parameters."""
-    key, data = table.columns.keys()
+async def fetch_by_keys(
+    connection: AsyncConnection, table: Table, keys: Sequence[Any]
+) -> list[Any]:
+    """Return the rows of the records with these keys."""
+    rows: list[Any] = []
     for start in range(0, len(keys), _KEYS_PER_QUERY):
-        part = tuple(keys[start : start + _KEYS_PER_QUERY])
-        marks = ", ".join("?" * len(part))
-        yield f"SELECT {key}, {data} FROM {table.name} WHERE {key} IN ({marks})", part
+        part = keys[start : start + _KEYS_PER_QUERY]
+        result = await connection.execute(_select_by_keys(table), {"keys": part})
+        rows += result.all()
+    return rows
+
+
+@cache
+def _select_by_keys(table: Table) -> Executable:
+    # Building an `IN` clause leaves a reference cycle, and a member rarely collects those.
+    (key,) = table.primary_key
+    return select(table).where(key.in_(bindparam("keys")))
 
 
 async def updated_digests(
@@ -97,12 +107,9 @@ async def updated_digests(
         before = {**before, _META: await _table_digest(connection, _META)}
     if not tables:
         return Digests(index, before)
-    driver = await connection.driver()
     replaced: dict[str, list[Any]] = {}
     for name, records in tables.items():
-        rows = replaced[name] = []
-        for query, keys in select_by_keys(_TABLES[name], list(records)):
-            rows += await driver.execute_fetchall(query, keys)
+        replaced[name] = await fetch_by_keys(connection, _TABLES[name], list(records))
     return Digests(index, await asyncio.to_thread(_changed, before, tables, replaced))
 
 
@@ -117,8 +124,7 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
         MetadataDamaged: Metadata was altered.
         StateDamaged: Records were altered.
     """
-    driver = await connection.driver()
-    facts = dict(await driver.execute_fetchall(_FACTS))
+    facts = await _read_facts(connection)
     if DIGESTS_FACT not in facts:
         return
     stored = _decode(facts[DIGESTS_FACT])
@@ -145,26 +151,29 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
         raise StateDamaged(f"{path} is damaged: the records in {names} were altered; {REMEDY}")
 
 
-def set_facts(connection: sqlite3.Connection, facts: Mapping[str, bytes]) -> None:
+def set_facts(connection: Connection, facts: Mapping[str, bytes]) -> None:
     """Set metadata in a database that is not open elsewhere, within the caller's transaction."""
-    stored = dict(connection.execute(schema.select_statement(schema.meta)).fetchall())
+    stored = {row.name: row.value for row in connection.execute(select(schema.meta))}
     if DIGESTS_FACT in stored:
         digests = _decode(stored[DIGESTS_FACT])
         replaced = [(name, stored[name]) for name in facts if name in stored]
         changed = _changed(digests.tables, {_META: facts}, {_META: replaced})
         facts = {**facts, DIGESTS_FACT: _encode(Digests(digests.index, changed))}
     for statement, rows in statements(_META, facts):
-        connection.executemany(statement, rows)
+        connection.exec_driver_sql(statement, rows)
 
 
 async def _stored(connection: AsyncConnection) -> Digests | None:
     """Return the stored digests; None if they are missing or stale."""
-    driver = await connection.driver()
-    facts = dict(await driver.execute_fetchall(_FACTS))
+    facts = await _read_facts(connection)
     if DIGESTS_FACT not in facts:
         return None
     digests = _decode(facts[DIGESTS_FACT])
     return digests if _is_current(digests, facts) else None
+
+
+async def _read_facts(connection: AsyncConnection) -> dict[str, bytes]:
+    return {row.name: row.value for row in await connection.execute(_FACTS)}
 
 
 def _is_current(digests: Digests, facts: Mapping[str, bytes]) -> bool:
@@ -182,8 +191,7 @@ def _decode(fact: bytes) -> Digests:
 
 async def _table_digest(connection: AsyncConnection, name: str) -> int:
     total = 0
-    query = schema.select_statement(_TABLES[name])
-    async for rows in stream_rows(connection, query, batch_bytes=DIGEST_READ_BYTES):
+    async for rows in stream_rows(connection, _TABLES[name], batch_bytes=DIGEST_READ_BYTES):
         total += await asyncio.to_thread(_sum, name, rows)
     return total & _MASK
 

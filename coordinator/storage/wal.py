@@ -86,7 +86,6 @@ class LogWriter:
         self._write_lock = threading.Lock()
         self._queue: SimpleQueue[WaitingBatch | Callable[[], None] | None] = SimpleQueue()
         self._wake_housekeeper = threading.Event()
-        self._is_retry_due = False
         self._is_closing = False
         self._writer = threading.Thread(target=self._write, name="log-writer", daemon=True)
         self._housekeeper = threading.Thread(target=self._housekeep, name="log-keeper", daemon=True)
@@ -166,11 +165,6 @@ class LogWriter:
         """
         if not self._is_closing:
             self._queue.put(partial(self._syncs.cut, index))
-
-    def retry_space(self) -> None:
-        """Check now, instead of after the retry interval, whether the disk has space again."""
-        self._is_retry_due = True
-        self._wake_housekeeper.set()
 
     def close(self) -> None:
         """Write what was submitted, stop the threads and close the files.
@@ -265,11 +259,10 @@ class LogWriter:
             if self._is_closing or self.state is LogState.FAILED:
                 break
             is_newly_full = self.state is LogState.NO_SPACE and timeout_seconds is None
-            if is_newly_full and not self._is_retry_due:
+            if is_newly_full:
                 # The writer has just hit the full disk, so an immediate retry is pointless.
                 timeout_seconds = self._space_retry_seconds
                 continue
-            self._is_retry_due = False
             try:
                 syncs.log.remove_dropped()
                 syncs.log.prepare_spare(self._pace_spare)

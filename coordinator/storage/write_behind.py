@@ -263,10 +263,6 @@ class WriteBehind:
             await asyncio.sleep(0)
         return True
 
-    def retry_space(self) -> None:
-        """Check now, instead of after the retry interval, whether the disk has space again."""
-        self._is_urgent.set()
-
     async def _report_disk_full(self, error: DiskFull | None) -> None:
         """Report that the disk is full or, with None, that it has space again."""
         async with self._has_written:

@@ -304,7 +304,7 @@ def announce(config, node):
 urls = {f"listen-{kind}-urls": "http://127.0.0.1:0" for kind in ("client", "peer")}
 sys.exit(serve(resolve({"data-dir": sys.argv[1], **urls}, {}), announce))
 """
-UNUSED = {"alembic", "mako", "pytest", "httpx", "jose", "sqlalchemy.orm"}
+UNUSED = {"alembic", "mako", "pytest", "httpx", "jose"}
 """What only migrating, testing or other programs need."""
 
 

@@ -17,6 +17,7 @@ from coordinator.storage.files import DiskFiles
 from coordinator_sdk.errors import Stopping
 from coordinator_sdk.protocol.kv import Delete, Put
 from tests.node.running import config, running, value
+from tests.storage.batches import end_retry_pause
 
 
 async def test_failed_sync_stops_the_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -103,7 +104,7 @@ async def test_full_database_disk_raises_nospace_and_recovers(tmp_path: Path):
         assert answers[0].error[0] == "no_space"
         await node.execute(Delete(b"a"))
         store.write = write  # type: ignore[method-assign]
-        node._persistence._write_behind.retry_space()
+        end_retry_pause(node._persistence._write_behind)
         await node._persistence._write_behind.flush()
         assert node.alarms() == []
         await node.execute(Put(b"a", b"3"))

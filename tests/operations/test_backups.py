@@ -11,6 +11,7 @@ from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import DiskFull
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace
+from tests.storage.batches import end_retry_pause
 from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until
@@ -63,6 +64,6 @@ async def test_a_backup_to_a_full_disk_fails_at_once(
             async with Client(f"http://127.0.0.1:{member.port}") as client:
                 with pytest.raises(NoSpace):
                     await client.cluster.snapshot(tmp_path / "backup")
-        member.node._persistence._write_behind.retry_space()
+        end_retry_pause(member.node._persistence._write_behind)
         await until(lambda: not member.node._persistence.is_disk_full)
         assert (await ask(member, PATHS[0]))[0] == 200

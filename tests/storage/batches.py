@@ -3,8 +3,8 @@
 from typing import Any
 
 from coordinator.storage.errors import StateDamaged
-from coordinator.storage.queries import execute
 from coordinator.storage.state import StateBatch, StateStore, VersionRow
+from coordinator.storage.write_behind import WriteBehind
 
 
 def row(revision: int, sub: int = 0, *, key: bytes = b"k", size: int = 8) -> VersionRow:
@@ -24,7 +24,7 @@ async def all_versions(store: Any) -> list[VersionRow]:
 async def check_integrity(store: StateStore) -> None:
     """Have SQLite read a whole database; raises StateDamaged if its structure is broken."""
     async with store.snapshot() as connection:
-        rows = await execute(connection, "PRAGMA integrity_check(5)")
+        rows = list(await connection.exec_driver_sql("PRAGMA integrity_check(5)"))
     if rows != [("ok",)]:
         raise StateDamaged(f"{store.path} is damaged: {rows}")
 
@@ -38,3 +38,8 @@ def full_batch(index: int) -> StateBatch:
     change.put("users", f"user-{index - 1}", None)
     change.put("users", f"user-{index}", b"")
     return change
+
+
+def end_retry_pause(queue: WriteBehind) -> None:
+    """Make a queue that waits for disk space try again at once."""
+    queue._is_urgent.set()

@@ -314,7 +314,7 @@ class MemoryLog:
         self.retry_space()
 
     def retry_space(self) -> None:
-        """Prepare and remove segments; see also `LogWriter.retry_space`."""
+        """Prepare and remove segments, as the housekeeping thread of `LogWriter` does."""
         syncs = self._syncs
         if syncs.state is not LogState.FAILED:
             try:

@@ -8,8 +8,8 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Any
 
 from coordinator.storage import schema
+from coordinator.storage.bulk import LOAD_ROWS, row_bytes
 from coordinator.storage.errors import ArchiveDamaged, DiskFull, StorageClosed, StorageError
-from coordinator.storage.queries import LOAD_ROWS, row_bytes
 from coordinator.storage.snapshot import SnapshotInstaller
 from coordinator.storage.state import (
     DUMP_BYTES,

@@ -245,8 +245,8 @@ async def test_failed_backup_leaves_the_old_one(store: StateStore, backup: Path,
     before = read(backup)
     with pytest.raises(StorageError):
         await save_backup(store, tmp_path / "nowhere" / "backup.db")
-    await store._writer.execute("BEGIN IMMEDIATE")
-    await store._writer.execute("ROLLBACK")
+    await store._writer.exec_driver_sql("BEGIN IMMEDIATE")
+    await store._writer.exec_driver_sql("ROLLBACK")
     os.mkdir(tmp_path / "folder.db")
     with pytest.raises(StorageFailed):
         await save_backup(store, tmp_path / "folder.db")

@@ -1,6 +1,7 @@
 """The state database on a real disk, and what a crash may do to it."""
 
 import asyncio
+import gc
 import os
 import shutil
 import signal
@@ -13,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sqlalchemy import event, exc
+from sqlalchemy import ClauseElement, event, exc
 
 from coordinator.storage.errors import DiskFull, StateDamaged, StorageError, StorageFailed
 from coordinator.storage.state import StateStore
@@ -129,6 +130,7 @@ def plant(store: StateStore, fail_at: int, code: int, *, is_persistent: bool) ->
 
     event.listen(store._engine.sync_engine, "before_cursor_execute", before)
     # Rows go past SQLAlchemy.
+    assert store._writer.sync_connection is not None
     driver: Any = store._writer.sync_connection.connection.driver_connection
     run_many, driver.executemany = driver.executemany, executemany
     return statements
@@ -180,11 +182,11 @@ async def test_full_disk_is_recognised(tmp_path: Path):
     """When SQLite itself runs out of room, the write says DiskFull and works again later."""
     store = await StateStore.open(tmp_path / "state.db")
     await store.write(full_batch(1))
-    await store._writer.execute("PRAGMA max_page_count = 1")
+    await store._writer.exec_driver_sql("PRAGMA max_page_count = 1")
     with pytest.raises(DiskFull):
         await store.write(batch(2, *(row(n, size=4000) for n in range(100, 200))))
     assert await assert_consistent(store) == 1
-    await store._writer.execute("PRAGMA max_page_count = 1000000")
+    await store._writer.exec_driver_sql("PRAGMA max_page_count = 1000000")
     await store.write(full_batch(2))
     assert await assert_consistent(store) == 2
     await store.close()
@@ -230,20 +232,42 @@ async def test_readers_do_not_wait_for_the_writer(tmp_path: Path):
     """Values are read while a write transaction is open, and as they were before it."""
     store = await StateStore.open(tmp_path / "state.db")
     await store.write(full_batch(1))
-    await store._writer.execute("BEGIN IMMEDIATE")
-    await store._writer.execute("DELETE FROM versions")
+    await store._writer.exec_driver_sql("BEGIN IMMEDIATE")
+    await store._writer.exec_driver_sql("DELETE FROM versions")
     assert await store.fetch_values([(10, 0)]) == [row(10, size=400)[7]]
     assert len(await store.fetch_revisions(0, 100, 100)) == 5
     assert len(await all_versions(store)) == 5
-    await store._writer.execute("ROLLBACK")
+    await store._writer.exec_driver_sql("ROLLBACK")
     await store.close()
+
+
+def young_clauses() -> int:
+    return sum(issubclass(type(one), ClauseElement) for one in gc.get_objects(0))
+
+
+async def test_statements_are_freed_without_the_garbage_collector(tmp_path: Path):
+    """Writes and reads leave no statements behind, as a member rarely collects cycles."""
+    store = await StateStore.open(tmp_path / "state.db")
+    counts = []
+    gc.disable()
+    try:
+        for index in range(1, 4):
+            await store.write(full_batch(index))
+            await store.fetch_records("leases", [1])
+            await store.fetch_values([(10, 0)])
+            await store.fetch_revisions(0, 100, 100)
+            counts.append(young_clauses())
+    finally:
+        gc.enable()
+    await store.close()
+    assert counts[-1] <= counts[-2]
 
 
 async def test_commits_are_synced(tmp_path: Path):
     """The database runs in WAL mode and syncs every commit."""
     store = await StateStore.open(tmp_path / "state.db")
     for pragma, expected in (("journal_mode", "wal"), ("synchronous", 2)):
-        assert await store._writer.execute(f"PRAGMA {pragma}") == [(expected,)]
+        assert (await store._writer.exec_driver_sql(f"PRAGMA {pragma}")).scalar_one() == expected
     await store.close()
 
 

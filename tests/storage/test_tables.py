@@ -115,11 +115,11 @@ async def test_regular_writes_never_look_like_damage(tmp_path: Path):
             name = rng.choice(list(schema.RECORD_TABLES))
             change.put(name, rng.choice(keys(name)), rng.choice([None, b"", b"%d" % index]))
         if index % 10 == 0:
-            await store._writer.execute("PRAGMA max_page_count = 1")
+            await store._writer.exec_driver_sql("PRAGMA max_page_count = 1")
             change.put("leases", 7, b"x" * 10_000 * index)
             with pytest.raises(DiskFull):
                 await store.write(change)
-            await store._writer.execute("PRAGMA max_page_count = 100000")
+            await store._writer.exec_driver_sql("PRAGMA max_page_count = 100000")
         await store.write(change)
         if index % 7 == 0:
             await store.close()

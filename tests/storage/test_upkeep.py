@@ -112,7 +112,7 @@ async def test_syncs_reach_the_disk_on_every_system(tmp_path: Path):
     store = await StateStore.open(tmp_path / "state.db")
     async with store.snapshot() as connection:
         for pragma, wanted in (("synchronous", 2), ("fullfsync", 1), ("checkpoint_fullfsync", 1)):
-            assert await connection.execute(f"PRAGMA {pragma}") == [(wanted,)]
+            assert (await connection.exec_driver_sql(f"PRAGMA {pragma}")).scalar_one() == wanted
     await store.close()
 
 

@@ -161,15 +161,13 @@ def fill(bench: DiskLogBench, disk: FaultyDisk, outcomes: list[Any]) -> int:
 def test_full_disk_is_waited_for(tmp_path: Path, disk: FaultyDisk):
     """A disk without room for another segment holds batches back, until there is room again."""
     bench = DiskLogBench(tmp_path / "log", disk)
-    bench.open(space_retry_seconds=3600)
+    bench.open(space_retry_seconds=0.001)
     outcomes: list[Any] = []
     index = fill(bench, disk, outcomes)
     bench.run_until(lambda: bench.states == [LogState.NO_SPACE])
     bench.log.submit(batch(index, index), outcomes.append)
-    bench.log.retry_space()
     assert bench.log.error is None
     disk.faults.clear()
-    bench.log.retry_space()
     bench.run_until(lambda: len(outcomes) == index)
     bench.run_until(lambda: bench.states == [LogState.NO_SPACE, LogState.OPEN])
     assert outcomes == [None] * index
@@ -319,7 +317,6 @@ def test_log_recovers_from_a_real_full_disk(tmp_path: Path):
         bench.log.submit(batch(index + 1, index + 1), outcomes.append, reserve=True)
         bench.run_until(lambda: len(outcomes) == index + 1)
         ballast.unlink()
-        bench.log.retry_space()
         bench.write(batch(index + 2, index + 40, size=4000))
         assert outcomes == [None] * (index + 1)
         assert bench.reopen().last_index == index + 40
@@ -425,12 +422,12 @@ def test_full_disk_in_the_callers_thread_is_waited_for(
     """A batch refused for lack of space in the caller's thread waits like any other."""
     outcomes: list[Any] = []
     index = ready(bench)
+    bench.log._space_retry_seconds = 0.001
     disk.faults["write"] = errno.ENOSPC
     assert not bench.write_now(batch(index, index), outcomes.append)
     bench.run_until(lambda: bench.states == [LogState.NO_SPACE])
     assert outcomes == []
     disk.faults.clear()
-    bench.log.retry_space()
     bench.run_until(lambda: bool(outcomes))
     assert outcomes == [None]
 

@@ -9,7 +9,7 @@ import pytest
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError, StorageFailed
 from coordinator.storage.state import StateBatch, StateStore, VersionRow
 from coordinator.storage.write_behind import ROWS_FREED_PER_TURN, WriteBehind
-from tests.storage.batches import all_versions, batch, row
+from tests.storage.batches import all_versions, batch, end_retry_pause, row
 from tests.storage.memory_state import MemoryStateStore
 
 
@@ -176,11 +176,11 @@ async def test_full_disk_is_waited_for(gated):
     first = await store.started.get()
     store.gate.put_nowait(DiskFull("full"))
     store.gate.put_nowait(DiskFull("full"))
-    queue.retry_space()
+    end_retry_pause(queue)
     queue.add(batch(2, row(3)))
     flushing = asyncio.create_task(queue.flush())
     assert await store.started.get() is first
-    queue.retry_space()
+    end_retry_pause(queue)
     assert await store.started.get() is first
     assert reports.space == [False]
     store.gate.put_nowait(None)
@@ -204,7 +204,7 @@ async def test_a_flush_need_not_wait_for_a_full_disk(gated):
     with pytest.raises(DiskFull):
         await queue.flush(waits_for_space=False)
     store.gate.put_nowait(None)
-    queue.retry_space()
+    end_retry_pause(queue)
     await queue.flush()
     await queue.flush(waits_for_space=False)
 

@@ -16,8 +16,8 @@ from coordinator.state.keyspace.ranges import drain
 from coordinator.state.keyspace.records import KeyspaceMeta
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.members import Member
+from coordinator.storage.bulk import LOAD_ROWS
 from coordinator.storage.errors import REMEDY, StateDamaged
-from coordinator.storage.queries import LOAD_ROWS
 from coordinator_sdk.errors import Internal
 
 if TYPE_CHECKING:
