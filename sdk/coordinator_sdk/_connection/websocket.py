@@ -1,22 +1,22 @@
 """One WebSocket connection, as an asyncio protocol.
 
-The sans-I/O core of websockets handles the handshake, closing and control frames. Nearly all
-traffic is unfragmented binary messages, which this module reads and writes directly; everything
-else goes through the core, frame by frame.
+The sans-I/O core of websockets handles the handshake and all frames. This module passes bytes
+between that core and the transport, and explains why a connection failed.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 from ssl import SSLError
 from typing import TYPE_CHECKING, Any, cast
 
 from websockets.client import ClientProtocol
 from websockets.exceptions import InvalidHandshake, InvalidStatus
-from websockets.frames import DATA_OPCODES, Frame, Opcode
+from websockets.frames import CloseCode, Frame, Opcode
 from websockets.http11 import Response
-from websockets.protocol import OPEN
+from websockets.protocol import State
 from websockets.uri import parse_uri
 
 from ..errors import ConnectionLost
@@ -24,11 +24,6 @@ from ..protocol.frames import SUBPROTOCOL_MSGPACK, WEBSOCKET_PATH
 from ..reaching import connect
 from .clock import now
 from .tls import explain_silence
-
-try:
-    from websockets.speedups import apply_mask
-except ImportError:  # pragma: no cover - platforms without the C extension
-    from websockets.utils import apply_mask
 
 if TYPE_CHECKING:
     import ssl
@@ -40,8 +35,14 @@ MESSAGE_BYTES_MAX = 2 * 1024 * 1024 * 1024
 """Current members split large items into parts; older ones may send this much in one message."""
 _NOT_HTTP = "the server's response is not HTTP"
 _HEAD_BYTES_MAX = 65_536
-_BINARY_FINAL = 0x82  # the first byte of an unfragmented binary frame
 _TLS_ALERT = 0x15  # the first byte of a TLS alert record
+
+
+class _WithoutDebug(logging.LoggerAdapter[logging.Logger]):
+    """Suppresses the debug log of websockets, which would quote credentials and stored values."""
+
+    def isEnabledFor(self, level: int) -> bool:
+        return level > logging.DEBUG and super().isEnabledFor(level)
 
 
 class WebSocket(asyncio.Protocol):
@@ -68,13 +69,14 @@ class WebSocket(asyncio.Protocol):
             parse_uri(f"{scheme}://{endpoint.authority}{WEBSOCKET_PATH}"),
             subprotocols=cast("Any", [SUBPROTOCOL_MSGPACK]),
             max_size=MESSAGE_BYTES_MAX,
+            logger=_WithoutDebug(logging.getLogger("websockets.client")),
         )
         self.endpoint = endpoint
         self.on_message = on_message
         self._on_lost = on_lost
         self._on_writable = on_writable
         self._transport: asyncio.Transport | None = None
-        self._partial = bytearray()
+        self._response = bytearray()
         self._fragments: list[bytes] = []
         self._error: Exception | None = None
         self._is_open = False
@@ -103,7 +105,8 @@ class WebSocket(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Send the handshake."""
-        self._transport, self.stepped_at = cast("asyncio.Transport", transport), now()
+        self._transport = cast("asyncio.Transport", transport)
+        self.stepped_at = now()
         request = self._core.connect()
         self._core.send_request(request)
         self._write_core()
@@ -114,12 +117,7 @@ class WebSocket(asyncio.Protocol):
             self._handshake(data)
             return
         try:
-            if self._partial:
-                self._partial += data
-                used = self._read(self._partial, copy=True)
-                del self._partial[:used]
-            elif (used := self._read(data, copy=False)) < len(data):
-                self._partial += memoryview(data)[used:]
+            self._read(data)
         except ConnectionLost as error:
             self.abort(error)
 
@@ -130,12 +128,13 @@ class WebSocket(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the owner, once."""
         error = self._error or exc
-        if not self._is_open and not self._partial and not isinstance(error, SSLError):
+        if not self._is_open and not self._response and not isinstance(error, SSLError):
             error = self._error or ConnectionLost(explain_silence(self.endpoint))
-        elif not self._is_open and not b"HTTP/".startswith(self._partial[:5]):
+        elif not self._is_open and not b"HTTP/".startswith(self._response[:5]):
             error = self._error or ConnectionLost(_NOT_HTTP, is_stranger=True)
         if error is None:
-            code, reason = self._core.close_code, self._core.close_reason
+            code = self._core.close_code
+            reason = self._core.close_reason
             error = ConnectionLost(f"the server closed the connection ({code}) {reason}".rstrip())
         if not self.opened.done():
             self.opened.set_exception(error)
@@ -163,22 +162,17 @@ class WebSocket(asyncio.Protocol):
         return str(name[0]) if isinstance(name, tuple) else ""
 
     def send(self, payload: bytes) -> None:
-        """Send one binary message."""
+        """Send one binary message, unless the connection is closing."""
         if self._transport is None or self._transport.is_closing():
             return
-        size, mask = len(payload), os.urandom(4)
-        if size < 126:  # RFC 6455, 5.2: 0x80 means masked; 126 and 127 announce 2 and 8 size bytes.
-            head = bytes((_BINARY_FINAL, 0x80 | size))
-        elif size < 65_536:
-            head = b"\x82\xfe" + size.to_bytes(2, "big")
-        else:
-            head = b"\x82\xff" + size.to_bytes(8, "big")
-        self._transport.write(b"".join((head, mask, apply_mask(payload, mask))))
+        if self._core.state is State.OPEN:
+            self._core.send_binary(payload)
+            self._write_core()
 
     def close(self) -> None:
         """Begin the closing handshake."""
-        if self._is_open and self._core.state is OPEN:
-            self._core.send_close(1000)  # normal closure
+        if self._is_open and self._core.state is State.OPEN:
+            self._core.send_close(CloseCode.NORMAL_CLOSURE)
             self._write_core()
         else:
             self.abort(ConnectionLost("the connection was closed"))
@@ -205,27 +199,29 @@ class WebSocket(asyncio.Protocol):
     # ------------------------------------------------------------- inside
 
     def _handshake(self, data: bytes) -> None:
-        if not self._partial and data[0] == _TLS_ALERT and not self.endpoint.secure:
+        if not self._response and data[0] == _TLS_ALERT and not self.endpoint.secure:
             url = f"https://{self.endpoint.authority}"
             self.abort(ConnectionLost(f"{self.endpoint.url} speaks TLS: use {url}"))
             return
-        self._partial += data
-        end = self._partial.find(b"\r\n\r\n") + 4
+        self._response += data
+        end = self._response.find(b"\r\n\r\n") + 4
         if end < 4:
-            if len(self._partial) > _HEAD_BYTES_MAX:
+            if len(self._response) > _HEAD_BYTES_MAX:
                 self.abort(ConnectionLost(_NOT_HTTP, is_stranger=True))
             return
-        head, rest = bytes(self._partial[:end]), bytes(self._partial[end:])
+        head = bytes(self._response[:end])
+        rest = bytes(self._response[end:])
         self._core.receive_data(head)
-        if self._core.state is not OPEN:
-            self._partial.clear()
+        if self._core.state is not State.OPEN:
+            self._response.clear()
             self._core.receive_data(rest)
             self._core.receive_eof()
             self._fail_handshake()
             return
         self._core.events_received()
-        self._partial.clear()
-        self._is_open, self.stepped_at = True, now()
+        self._response.clear()
+        self._is_open = True
+        self.stepped_at = now()
         if not self.opened.done():
             self.opened.set_result(None)
         if rest:
@@ -249,58 +245,39 @@ class WebSocket(asyncio.Protocol):
             )
         self.abort(error)
 
-    def _read(self, data: bytes | bytearray, copy: bool) -> int:
-        """Handle the complete frames at the start of ``data``; return their total length."""
-        at, end = 0, len(data)
-        view = None if copy else memoryview(data)
-        while end - at >= 2:
-            size, start = data[at + 1], at + 2
-            if size == 126:
-                start = at + 4
-                size = int.from_bytes(data[at + 2 : start], "big") if end >= start else end
-            elif size == 127:
-                start = at + 10
-                size = int.from_bytes(data[at + 2 : start], "big") if end >= start else end
-            elif size > 127:
-                self.abort(
-                    ConnectionLost(
-                        "the server sent a masked frame, which violates the WebSocket protocol"
-                    )
-                )
-                return end
-            stop = start + size
-            if size > MESSAGE_BYTES_MAX:
-                self.abort(
-                    ConnectionLost(
-                        f"the server sent a message of {size} bytes, which exceeds the size limit"
-                    )
-                )
-                return end
-            if stop > end:
-                break
-            if data[at] == _BINARY_FINAL and not self._fragments:
-                self.on_message(bytes(data[start:stop]) if view is None else view[start:stop])
-            else:
-                self._read_by_core(bytes(data[at:stop]))
-            at = stop
-        return at
+    def _read(self, data: bytes) -> None:
+        """Deliver the messages that ``data`` completes.
 
-    def _read_by_core(self, frame: bytes) -> None:
-        self._core.receive_data(frame)
-        for event in self._core.events_received():
-            if not isinstance(event, Frame) or event.opcode not in DATA_OPCODES:
-                continue
-            if event.opcode is Opcode.TEXT:
-                self.abort(
-                    ConnectionLost("the server sent text instead of a binary WebSocket message")
-                )
-                return
-            self._fragments.append(bytes(event.data))
-            if event.fin:
-                message = b"".join(self._fragments)
-                self._fragments.clear()
-                self.on_message(message)
+        Raises:
+            ConnectionLost: The server sent text or an invalid frame.
+        """
+        core = self._core
+        state = core.state
+        if state is State.CLOSED:
+            return
+        core.receive_data(data)
+        # The core starts to close after a close frame, and after a frame that it rejects.
+        is_rejected = core.state is not state
+        for frame in cast("list[Frame]", core.events_received()):
+            if frame.opcode is Opcode.BINARY and frame.fin:
+                self.on_message(memoryview(frame.data))
+            elif frame.opcode in (Opcode.BINARY, Opcode.CONT):
+                self._add_fragment(frame)
+            elif frame.opcode is Opcode.TEXT:
+                raise ConnectionLost("the server sent text instead of a binary WebSocket message")
+            elif frame.opcode is Opcode.CLOSE:
+                is_rejected = False
         self._write_core()
+        if is_rejected:
+            core.receive_eof()  # The core gives its reason only once it is closed.
+            raise ConnectionLost(f"the server sent an invalid WebSocket frame ({core.close_exc})")
+
+    def _add_fragment(self, frame: Frame) -> None:
+        self._fragments.append(bytes(frame.data))
+        if frame.fin:
+            message = b"".join(self._fragments)
+            self._fragments.clear()
+            self.on_message(message)
 
     def _write_core(self) -> None:
         if self._transport is None:
@@ -311,8 +288,6 @@ class WebSocket(asyncio.Protocol):
             else:
                 self._transport.close()
                 return
-        if self._core.close_expected() and self._core.close_code is not None:
-            self._transport.close()
 
 
 def _ignore(error: Exception) -> None:

@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 TESTS = (
     *("tests/sdk/lowest_versions/test_use.py", "tests/sdk/test_codec.py"),
     "tests/sdk/test_copy.py",
+    "tests/sdk/connection/test_websocket.py",
     *("tests/sdk/connection/test_connection.py", "tests/sdk/connection/test_tls.py"),
     *("tests/sdk/test_telemetry.py", "tests/sdk/instances/test_transports.py"),
     *("tests/sdk/contrib", "tests/domains/services/test_channels.py"),
