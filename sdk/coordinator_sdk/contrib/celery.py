@@ -211,7 +211,7 @@ class Scheduler(beat.Scheduler):
                 entry.last_run_at = datetime.fromisoformat(last_run.decode()).astimezone(now.tzinfo)
         for key in last_runs:
             client.kv.delete(key, guard=term)
-        self._heap = None  # Celery rebuilds its queue of due times.
+        self.populate_heap()  # Celery rebuilds its queue of due times.
 
     def _save_last_run(self, client: Client, term: Leadership, entry: beat.ScheduleEntry) -> None:
         client.kv.put(self._key(client, entry.name), entry.last_run_at.isoformat(), guard=term)
