@@ -145,7 +145,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     app.state.etcd, app.state.backups, app.state.monitor = etcd, backups, monitor
     app.state.list_cache = list_cache = ListCache()
     node.on_machine.append(list_cache.answers.clear)  # Another state may have the same revision.
-    serving.shortcut = Shortcut(serving, list_cache, app.is_observed)
+    serving.shortcut = Shortcut(serving, list_cache)
     app.state.pages, app.state.manual = Pages(page_folder), Pages(manual_folder, MANUAL)
     for router in (
         keyspace_routes.router,
@@ -192,10 +192,6 @@ class _Application(FastAPI):
             elif scope["method"] == "HEAD":
                 app = without_body(app)
         await app(scope, receive, send)
-
-    def is_observed(self) -> bool:
-        """Return whether OpenTelemetry is set up, so that FastAPI records requests."""
-        return self._native_telemetry.enabled()
 
 
 def _non_utf8_part(scope: Scope) -> str | None:

@@ -51,7 +51,7 @@ def test_upper_bounds_match_their_documented_reasons() -> None:
         if any(bound.operator == "<" for bound in needed.specifier)
     }
     assert bounded == explained
-    assert {"fastapi", "starlette", "uvicorn", "websockets"} <= bounded
+    assert {"uvicorn", "websockets"} <= bounded
 
 
 def test_locked_versions_are_within_the_declared_bounds() -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from fastapi import APIRouter
 from fastapi.routing import APIRoute
 
-from coordinator.api.http.targets import TargetRoute
+from coordinator.api.http.targets import TargetRoute, restore_slashes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
@@ -78,6 +78,7 @@ class LazyEndpoint:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request."""
+        restore_slashes(scope)
         await self.route.handle(scope, receive, send)
 
 

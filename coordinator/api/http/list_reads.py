@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 from fastapi import Request, Response
+from fastapi.telemetry import get_telemetry_data
 
 from coordinator.api.answer_cache import RECORDS_MAX, live_records
 from coordinator.api.connection import Connection
@@ -197,5 +198,9 @@ async def serve_list(request: Request, body: Struct) -> Response:
         response = await done
     finally:
         read.end()
-    state.list_cache.keep_request(scope, body)
+    if get_telemetry_data() is None:
+        state.list_cache.keep_request(scope, body)
+    else:
+        # OpenTelemetry records only what FastAPI serves, and a remembered URL bypasses FastAPI.
+        state.list_cache.requests.clear()
     return Response(*response)

@@ -15,7 +15,6 @@ Routes that do not fit this scheme are written by hand, with `call` and `answer_
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from inspect import Parameter as Argument
@@ -24,7 +23,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
 from fastapi import APIRouter, Body, Path, Query, Request, Response
-from fastapi.exceptions import ValidationException
+from fastapi.exceptions import RequestValidationError
 from fastapi.routing import APIRoute
 from msgspec import Struct
 from pydantic import BaseModel
@@ -42,7 +41,7 @@ from coordinator.api.http.headers import age_header, member_headers
 from coordinator.api.http.lazy_routes import LazyRouter
 from coordinator.api.http.list_reads import IF_NONE_MATCH, NOT_MODIFIED, serve_list
 from coordinator.api.http.streaming import EVENTS_TYPE, StandsStill, answer_stream
-from coordinator.api.http.targets import Parameters
+from coordinator.api.http.targets import Parameters, path_names
 from coordinator.api.http.tracing import traced
 from coordinator.api.route import Route
 from coordinator.api.trace import trace_parent
@@ -115,7 +114,7 @@ class JsonRoute(APIRoute):
         is_open = operation in OPEN_ROUTES
         request_type = getattr(self.endpoint, "request_type", None)
         content = self.responses.get(200, {}).get("content", ())
-        parameters = Parameters(self.dependant, is_stream=EVENTS_TYPE in content)
+        parameters = Parameters(self.path, self.endpoint, is_stream=EVENTS_TYPE in content)
 
         async def handle(request: Request) -> Response:
             header = request.headers.get("traceparent")
@@ -128,11 +127,11 @@ class JsonRoute(APIRoute):
                 await require_user(request)
             parameters.check(request.scope)
             try:
-                if request.method in ("POST", "PUT", "PATCH") and self.body_field is not None:
+                if request.method in ("POST", "PUT", "PATCH") and parameters.body is not None:
                     request = _StrictRequest(request.scope, request.receive)
                     await _check_body(request, request_type)
                 response: Response = await inner(request)
-            except (CoordinatorError, HTTPException, ValidationException):
+            except (CoordinatorError, HTTPException, RequestValidationError):
                 raise
             except ClientDisconnect:
                 return Response()  # The client left in mid-request; nobody reads this.
@@ -353,7 +352,7 @@ class _FieldLayout:
         self.kind = kind
         self.waits = waits
         fields = [name for name in conversion.field_names(kind) if name not in NOT_OVER_HTTP]
-        in_path = set(re.findall(r"{(\w+)(?::\w+)?}", path))
+        in_path = path_names(path)
         assert in_path <= set(fields), (path, fields)
         has_body = method not in ("GET", "DELETE")
         self.path = [name for name in fields if name in in_path]

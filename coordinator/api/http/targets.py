@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, get_args
 from urllib.parse import parse_qsl, unquote
 
+from fastapi import Request
+from pydantic import BaseModel
 from starlette.routing import Match, Route
 
 from coordinator.api.field_rules import invalid
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Callable, Collection
 
-    from fastapi.dependencies.models import Dependant
     from starlette.types import Scope
 
 _QUOTED_SLASH: Final = re.compile(rb"%2[Ff]")
@@ -29,7 +31,7 @@ class TargetRoute(Route):
     """A route in whose path an escaped slash is part of a name.
 
     So ``/locks/jobs%2Ftickets%2F5`` is the lock ``jobs/tickets/5``, and not ticket 5 of the lock
-    ``jobs``.
+    ``jobs``. Its endpoint must call `restore_slashes`.
     """
 
     def matches(self, scope: Scope) -> tuple[Match, Scope]:
@@ -40,30 +42,52 @@ class TargetRoute(Route):
         parts = _QUOTED_SLASH.split(scope["raw_path"])
         scope["path"] = _SLASH_PLACEHOLDER.join(unquote(part.decode("latin-1")) for part in parts)
         try:
-            match, child_scope = super().matches(scope)
+            return super().matches(scope)
         finally:
             scope["path"] = plain
-        if match is not Match.NONE:
-            names = child_scope["path_params"]
-            child_scope["path_params"] = {
-                name: names[name].replace(_SLASH_PLACEHOLDER, "/") for name in names
-            }
-        return match, child_scope
+
+
+def restore_slashes(scope: Scope) -> None:
+    """Put the escaped slashes back into the path parameters that a `TargetRoute` has matched."""
+    if b"%2" in scope["raw_path"]:
+        parameters = Request(scope).path_params
+        for name, value in parameters.items():
+            parameters[name] = value.replace(_SLASH_PLACEHOLDER, "/")
+
+
+def path_names(path: str) -> set[str]:
+    """Return the names of the parameters in a route's path."""
+    return set(re.findall(r"{(\w+)(?::\w+)?}", path))
 
 
 class Parameters:
-    """The query parameters of a route.
+    """The parameters of a route, as the signature of its endpoint declares them.
+
+    An argument that is a model is the body. Any other is in the query, unless it is the request or
+    is named in the path.
 
     Args:
-        dependant: FastAPI's analysis of the route.
+        path: The route's path.
+        endpoint: The route's function.
         is_stream: Whether the route responds with a stream.
+
+    Attributes:
+        query_names: The names of the query parameters.
+        body: The model of the JSON body, if there is one.
     """
 
-    def __init__(self, dependant: Dependant, *, is_stream: bool) -> None:
+    def __init__(self, path: str, endpoint: Callable[..., Any], *, is_stream: bool) -> None:
         self._is_stream = is_stream
-        self._query_names = tuple(field.alias for field in dependant.query_params)
-        models = [field.field_info.annotation for field in dependant.body_params]
-        self._in_body = {name for model in models for name in getattr(model, "model_fields", ())}
+        self.query_names: list[str] = []
+        self.body: type[BaseModel] | None = None
+        in_path = path_names(path)
+        for name, argument in inspect.signature(endpoint, eval_str=True).parameters.items():
+            kind, *_ = get_args(argument.annotation) or [argument.annotation]
+            if isinstance(kind, type) and issubclass(kind, BaseModel):
+                self.body = kind
+            elif kind is not Request and name not in in_path:
+                self.query_names.append(name)
+        self._in_body = set(self.body.model_fields if self.body else ())
 
     def check(self, scope: Scope) -> None:
         """Check that the route knows every query parameter.
@@ -73,7 +97,7 @@ class Parameters:
         """
         if query := scope["query_string"]:
             lacks_stream = not self._is_stream and _ACCEPTS_EVENTS in scope["headers"]
-            check_parameters(query, self._query_names, self._in_body, lacks_stream=lacks_stream)
+            check_parameters(query, self.query_names, self._in_body, lacks_stream=lacks_stream)
 
 
 def check_parameters(

@@ -9,7 +9,7 @@ import logging
 import time
 from typing import TYPE_CHECKING
 
-from fastapi.exceptions import ValidationException
+from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
 
 from coordinator.api.trace import TRACE, is_sampled
@@ -43,7 +43,7 @@ async def traced(operation: str, parent: str, answer: Awaitable[Response]) -> Re
     except HTTPException as error:
         status = error.status_code
         raise
-    except ValidationException:
+    except RequestValidationError:
         status = InvalidRequest.http_status
         raise
     finally:

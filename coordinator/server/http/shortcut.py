@@ -40,14 +40,12 @@ class Shortcut:
     Args:
         serving: The state that all connections share.
         cache: The member's cache.
-        is_observed: Returns whether OpenTelemetry records the requests that FastAPI serves.
     """
 
-    def __init__(self, serving: Serving, cache: ListCache, is_observed: Callable[[], bool]) -> None:
+    def __init__(self, serving: Serving, cache: ListCache) -> None:
         self._serving = serving
         self._node = serving.node
         self._cache = cache
-        self._is_observed = is_observed
 
     def serve(self, cycle: RequestResponseCycle, run_app: RunApp) -> bool:
         """Start to serve a request; return False, without any effect, if FastAPI has to.
@@ -76,7 +74,7 @@ class Shortcut:
         return True
 
     def _is_traced(self, scope: Scope) -> bool:
-        return b"traceparent" in dict(scope["headers"]) or self._is_observed()
+        return b"traceparent" in dict(scope["headers"])
 
     def _identify(self, scope: Scope) -> Caller | None:
         """Identify the caller by the applied state; None unless it has a valid credential."""

@@ -9,6 +9,9 @@ from urllib.parse import quote
 import pytest
 import pytest_asyncio
 
+from coordinator.api.http.lazy_routes import lazy_endpoints
+from coordinator.api.http.routes import JsonRoute
+from coordinator.api.http.targets import Parameters
 from coordinator.domains import apis
 from tests.support.member import Running, running
 
@@ -128,3 +131,19 @@ async def test_every_route_rejects_unknown_parameters(member: Running) -> None:
             assert answer.status == 400, target
             assert answer.error["details"]["field"] == "nobody-knows", target
     assert (await member.request("GET", "/v1/kv?_=17&_ts=1")).status == 200
+
+
+async def test_parameters_are_read_from_signatures_as_fastapi_reads_them(member: Running) -> None:
+    """Every route accepts the query parameters and checks the body that OpenAPI lists for it."""
+    paths = (await member.ask("GET", "/openapi.json")).json["paths"]
+    described = {one["operationId"]: one for path in paths.values() for one in path.values()}
+    routes = [endpoint.route for endpoint in lazy_endpoints(member.app.routes)]
+    checked = [one for one in routes if isinstance(one, JsonRoute) and one.include_in_schema]
+    assert len(checked) > 100
+    for route in checked:
+        operation = described[route.unique_id]
+        parameters = Parameters(route.path, route.endpoint, is_stream=False)
+        in_query = [one["name"] for one in operation.get("parameters", ()) if one["in"] == "query"]
+        assert parameters.query_names == in_query, route.path
+        if "requestBody" not in (route.openapi_extra or {}):  # Such a route reads its own body.
+            assert (parameters.body is not None) == ("requestBody" in operation), route.path
