@@ -46,4 +46,7 @@ The time left must cover a greeting and a renewal, which both need the leader, a
 unless there is a standby. Each stalled attempt costs a quarter of the time left, and at least
 `reconnect.PATIENCE_SECONDS_MIN`. A member answers pings by itself, so distance between members is
 not mistaken for silence. tests/sdk/connection/test_random_faults.py tests the budget.
+
+A member that is cut off in only one direction notices that one to two seconds later. Between
+distant members, the default TTL may then be too short; docs/availability.md has the TTLs to use.
 """

@@ -183,7 +183,8 @@ def explain_tls_error(error: Exception, endpoint: Endpoint) -> tuple[Exception, 
     if endpoint.secure and isinstance(error, ConnectionResetError):
         text = (
             f"{endpoint.url} reset the connection during the TLS handshake; if it does not use "
-            f"TLS, use http://{endpoint.authority}"
+            f"TLS, use http://{endpoint.authority}. If it is a load balancer, it may have no "
+            "healthy member"
         )
         return _connect_error(text, error, endpoint), False
     return error, False
