@@ -270,7 +270,7 @@ class StateStore:
             )
             async with self._readers, self._lend() as connection:
                 result = await connection.exec_driver_sql(query, tuple(chain.from_iterable(part)))
-            rows = result.all()
+            rows: Sequence[Any] = result.all()
             values.update(((mod_revision, sub), value) for mod_revision, sub, value in rows)
         return [values.get(pair) for pair in ids]
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from coordinator.domains.topics.consumers import acknowledgements
 from coordinator.domains.topics.consumers.totals import ConsumerTally
 from coordinator.domains.topics.subscriptions import feeds
+from coordinator.storage import schema, tables
 from coordinator.testing import EmbeddedMember
 from coordinator_sdk.protocol import shapes
 from tests.support import production
@@ -73,6 +74,10 @@ class ProductionMember:
         tallies = state.totals.tallies
         yield from (each.changed for each in tallies if type(each) is ConsumerTally)  # CHANGED_MAX
         yield shapes._STRUCTS  # One for each struct type.
+        # A table's statements are built and compiled on first use, and its columns memoize.
+        yield node._persistence._store._engine.sync_engine._compiled_cache  # query_cache_size
+        yield tables._select_by_keys  # One for each table.
+        yield from schema.metadata.tables.values()
         # No cache, but a promise: the id of a removed member is never accepted again.
         yield node.machine.removed
 

@@ -422,6 +422,7 @@ def test_full_disk_in_the_callers_thread_is_waited_for(
     """A batch refused for lack of space in the caller's thread waits like any other."""
     outcomes: list[Any] = []
     index = ready(bench)
+    assert isinstance(bench.log, wal.LogWriter)
     bench.log._space_retry_seconds = 0.001
     disk.faults["write"] = errno.ENOSPC
     assert not bench.write_now(batch(index, index), outcomes.append)

@@ -135,7 +135,7 @@ async def test_every_route_rejects_unknown_parameters(member: Running) -> None:
 
 async def test_parameters_are_read_from_signatures_as_fastapi_reads_them(member: Running) -> None:
     """Every route accepts the query parameters and checks the body that OpenAPI lists for it."""
-    paths = (await member.ask("GET", "/openapi.json")).json["paths"]
+    paths = (await member.request("GET", "/openapi.json")).json["paths"]
     described = {one["operationId"]: one for path in paths.values() for one in path.values()}
     routes = [endpoint.route for endpoint in lazy_endpoints(member.app.routes)]
     checked = [one for one in routes if isinstance(one, JsonRoute) and one.include_in_schema]
