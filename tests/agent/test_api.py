@@ -19,7 +19,7 @@ from coordinator_sdk.testing import free_port
 from tests.agent.process import AgentProcess, answer, send
 from tests.support.waiting import block_until, poll
 
-pytestmark = [pytest.mark.production, pytest.mark.process]
+pytestmark = [pytest.mark.medium, pytest.mark.production, pytest.mark.process]
 TTL = {"TTL": "10m"}
 
 

@@ -68,6 +68,7 @@ def test_an_agent_without_a_catalog_does_not_deny_a_name():
     assert ask(zone_of(0), "absent.service.consul A").rcode().name == "SERVFAIL"
 
 
+@pytest.mark.medium
 def test_large_answers_are_shortened():
     zone, question = zone_of(), "many.service.consul SRV"
     plain, larger = ask(zone, question), ask(zone, question, 1232)
@@ -78,6 +79,7 @@ def test_large_answers_are_shortened():
     assert len(ask(zone, "many.service.consul A", is_tcp=True).answer) == 1500
 
 
+@pytest.mark.medium
 def test_damaged_queries_get_a_response_or_none():
     zone, chance = zone_of(), random.Random(1)
     valid = dns.message.make_query("web.service.consul", "SRV", use_edns=0).to_wire()

@@ -68,6 +68,7 @@ def instances(cluster: model.Cluster) -> list[str]:
     return sorted(instance for _, instance in cluster.instances)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("given", "restored"),
     [(3, [2]), (3, [0, 2]), (1, [0])],
@@ -91,6 +92,7 @@ def test_registrations_wait_for_their_cluster_and_then_move(given: int, restored
     play(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("given", "outage"),
     [(1, 3 * REPLACED_SECONDS), (3, REPLACED_SECONDS - 10)],
@@ -128,6 +130,7 @@ def test_an_agent_does_not_abandon_slow_attempts():
     play(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.spreads
 @pytest.mark.parametrize(("flags", "used"), [([], 3), (["--spread=none"], 1)])
 def test_agents_spread_over_their_endpoints(flags: list[str], used: int):

@@ -27,7 +27,7 @@ from coordinator_sdk.protocol.sessions import SessionOpen
 from tests.support.member import Running, running
 from tests.support.raw_clients import Socket
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 INSTANCES = 60
 SESSION = 1 << 40
 

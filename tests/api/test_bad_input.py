@@ -81,6 +81,7 @@ def breaches() -> list[Any]:
     return cases
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("field", "rows"), breaches())
 async def test_every_field_of_every_operation_is_validated(
     member: Running, field: str, rows: list[list[Any]]

@@ -22,6 +22,8 @@ from tests.domains.small_node import Small
 from tests.server.etcd.client import Refused, connected
 from tests.support.member import running
 
+pytestmark = pytest.mark.medium
+
 POISON = b"poison"
 
 

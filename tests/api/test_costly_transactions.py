@@ -34,6 +34,7 @@ def connection():
     return small.connect()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "leaf",
     [
@@ -60,6 +61,7 @@ async def test_ranges_over_the_transactions_own_puts_count():
         Small().connect().ask(Txn(success=[*puts, *reads]))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("first", "read"),
     [
@@ -117,6 +119,7 @@ async def test_data_that_arrives_after_the_first_check_counts(format, revision):
         assert node.execute(txn).succeeded
 
 
+@pytest.mark.medium
 async def test_ranges_that_scan_little_are_not_limited(connection):
     """Counts, and reads of the first or last key, cost the same in a range of any size."""
     cheap = [
@@ -131,6 +134,7 @@ async def test_ranges_that_scan_little_are_not_limited(connection):
     assert (len(proposed), connection.failures) == (1, {})
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("depth", [48, 49, 50])
 async def test_a_deeply_nested_transaction_is_answered_or_not_applied(tmp_path, depth):
     """Over etcd's JSON gateway it succeeds, or is refused with nothing changed."""

@@ -15,6 +15,8 @@ from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 ENTRY = 7
 WATCH = "/etcdserverpb.Watch/Watch"
 

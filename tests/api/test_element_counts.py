@@ -44,12 +44,14 @@ def refusal(work: Callable[..., object], *arguments: Any) -> tuple[str, dict[str
     return None
 
 
+@pytest.mark.medium
 @given(TRANSACTIONS, st.integers(1, 8))
 def test_the_early_count_agrees_with_the_check_of_a_transaction(txn: Txn, ops_max: int) -> None:
     """Both refuse the same nested transactions, with the same error."""
     assert refusal(check_counts, Txn, to_json(txn), ops_max) == refusal(check, txn, ops_max)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("path", "op", "builder"),
     [("/v1/kv/txn", {"type": "txn"}, "_struct"), ("/v3/kv/txn", {"request_txn": {}}, "_fill_list")],
@@ -76,6 +78,7 @@ def test_grpc_counts_before_it_translates() -> None:
     assert steps_of(lambda: refusal(translate.txn_of, request)) < MANY / 100
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("codec", [JSON, MSGPACK], ids=["json", "msgpack"])
 def test_a_positional_frame_loses_only_the_requests_with_too_many_elements(codec: Codec) -> None:
     """Large requests within their limits are decoded."""

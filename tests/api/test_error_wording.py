@@ -10,6 +10,7 @@ from coordinator.api.error_wording import WORDING, current_wording
 from coordinator_sdk import Client, LimitDiffers
 
 
+@pytest.mark.medium
 def test_every_stored_text_is_still_in_the_source() -> None:
     """Editing one where it is raised would make members of two releases diverge."""
     root = Path(coordinator.__file__).parent

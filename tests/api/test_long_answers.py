@@ -38,6 +38,7 @@ async def test_sliced_encoding_keeps_the_layout_in_both_codecs(codec: Any, answe
         assert b'"next"]' in codec.encode_result(1, 9, encoded)
 
 
+@pytest.mark.medium
 async def test_a_long_list_is_complete_over_http() -> None:
     """Over HTTP a long list is complete, in order, and shaped like a page of it."""
     small = Small()

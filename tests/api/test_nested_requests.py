@@ -36,6 +36,7 @@ def error_of(request):
     return None
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("outer", "field", "inner", "is_list"), list(nestings()))
 def test_a_nested_request_is_checked_like_a_top_level_one(outer, field, inner, is_list):
     """Whatever is refused at the top level is refused inside, and the error names its path."""

@@ -22,6 +22,8 @@ from tests.support.cluster import NAMES, together
 from tests.support.member import running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.parametrize("leads", [True, False])
 async def test_clients_are_sent_to_other_members(tmp_path: Path, leads: bool):

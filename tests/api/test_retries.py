@@ -16,6 +16,8 @@ from coordinator_sdk.protocol.kv import LeaseGrant, LeaseGrantResult, Put, PutRe
 from tests.support.member import Running, few, running
 from tests.support.raw_clients import Socket
 
+pytestmark = pytest.mark.medium
+
 FIRST, LATER = 10, 50
 """An id on the first connection, and where the second one begins."""
 

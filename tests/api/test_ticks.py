@@ -35,6 +35,7 @@ def costliest_tick(member: Running, monkeypatch: pytest.MonkeyPatch) -> int:
     return max(steps_of(member.node._tick) for _ in range(TICKS))
 
 
+@pytest.mark.medium
 async def test_tick_cost_does_not_grow_with_load(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

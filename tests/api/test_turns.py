@@ -39,6 +39,8 @@ from coordinator_sdk.protocol.sessions import SessionList
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from tests.domains.small_node import Small, TestedConnection, turns
 
+pytestmark = pytest.mark.medium
+
 NS, SESSION, LEASE = "default", 1, 7
 NAME, PART, WIDE = "n00000", "p00000", "wide"
 PAGE_ITEMS = 1500

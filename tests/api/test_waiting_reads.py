@@ -64,6 +64,7 @@ async def begun(node: SmallNode, op: Range) -> asyncio.Task[RangeResult]:
     return task
 
 
+@pytest.mark.medium
 async def test_a_queued_read_keeps_its_revision(node: SmallNode) -> None:
     """A read of the newest revision by number returns that revision despite concurrent writes."""
     async with busy(node):
@@ -75,6 +76,7 @@ async def test_a_queued_read_keeps_its_revision(node: SmallNode) -> None:
     assert {kv.value for kv in result.kvs} == {b"old"}
 
 
+@pytest.mark.medium
 async def test_a_historical_read_ends_despite_concurrent_puts(
     node: SmallNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

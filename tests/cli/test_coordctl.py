@@ -19,7 +19,7 @@ from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from tests.support.ctl import Ctl, environment
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 PYTHON = [sys.executable, "-c"]
 

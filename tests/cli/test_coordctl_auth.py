@@ -18,7 +18,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from tests.support.ctl import Ctl, environment
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 RECORDED = Path(__file__).parent / "cases" / "users.jsonl"
 NEEDS = {

@@ -10,7 +10,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from tests.support.ctl import Ctl
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
+@pytest.mark.medium
 def test_config_commands(server: CoordinatorProcess, tmp_path: Path) -> None:
     """A document is written, put on trial, compared, promoted, rolled back and deleted; its history
     shows the reasons."""

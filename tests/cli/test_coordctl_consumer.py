@@ -12,7 +12,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 
 def test_a_command_consumes_messages_and_leaves_dead_letters(

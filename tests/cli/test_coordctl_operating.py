@@ -12,7 +12,7 @@ from coordinator_sdk.sync import Client
 from tests.support.ctl import Ctl, environment
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 
 def as_etcdctl(ctl: Ctl, *args: str) -> subprocess.CompletedProcess[str]:

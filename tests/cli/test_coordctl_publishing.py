@@ -9,7 +9,7 @@ from coordinator_sdk import sync
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 
 def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> None:

@@ -11,6 +11,7 @@ from tests.support.ctl import Ctl
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
+@pytest.mark.medium
 def test_schedule_commands(server: CoordinatorProcess) -> None:
     """Schedules are listed and shown, run by hand, paused, resumed and removed."""
     ctl = Ctl(f"127.0.0.1:{server.port}")

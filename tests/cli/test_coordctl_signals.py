@@ -14,6 +14,7 @@ from tests.support.waiting import block_until
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
+@pytest.mark.medium
 def test_signals_and_requests_from_a_shell(server: CoordinatorProcess) -> None:
     """A listener prints signals; a command answers requests, or reports why it cannot."""
     ctl = Ctl(f"127.0.0.1:{server.port}")

@@ -48,6 +48,7 @@ def _clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name, raising=False)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "line",
     [
@@ -105,6 +106,7 @@ def test_flags_and_arguments_mix_in_any_order() -> None:
     assert (found.write_out, found.endpoints) == ("json", "h:1")
 
 
+@pytest.mark.medium
 def test_two_dashes_end_the_flags() -> None:
     """After -- everything is an argument, and its position is recorded."""
     found = parse("put", "key", "--", "--prefix")
@@ -112,6 +114,7 @@ def test_two_dashes_end_the_flags() -> None:
     assert parse("put", "key", "value").dashed is None
 
 
+@pytest.mark.medium
 def test_a_switch_takes_true_and_false() -> None:
     """A switch may be written --prefix=true or --prefix=false, as in Go."""
     assert parse("get", "a", "--prefix=true").prefix is True
@@ -120,6 +123,7 @@ def test_a_switch_takes_true_and_false() -> None:
         parse("get", "a", "--prefix=maybe")
 
 
+@pytest.mark.medium
 def test_negative_numbers_are_arguments() -> None:
     """A negative number is an argument or a value, not an unknown flag."""
     assert parse("get", "a", "--rev", "-1").rev == -1
@@ -135,6 +139,7 @@ def test_unknown_flags_are_named() -> None:
         parse("bogus")
 
 
+@pytest.mark.medium
 def test_endpoints_fall_back_to_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     """Endpoints come from the flag, then coordctl's, the SDK's and etcdctl's variables."""
     assert context_of(parse("version")).endpoints == ["http://127.0.0.1:2379"]
@@ -164,6 +169,7 @@ def test_bad_endpoints_are_refused(bad: str) -> None:
     assert refusal.value.status == 128
 
 
+@pytest.mark.medium
 def test_a_lock_may_have_any_name() -> None:
     """`lock ls` lists, `lock --name ls` locks, and an unclear `ls` is refused."""
     assert parse("lock", "ls").run is parse("lock", "ls", "pre").run
@@ -190,6 +196,7 @@ def test_names_must_be_utf8(words: list[str]) -> None:
     assert refusal.value.status == 128
 
 
+@pytest.mark.medium
 def test_keys_and_payloads_are_any_bytes() -> None:
     """Keys, values, payloads and arguments of commands need not be UTF-8."""
     for words in (["put", "\udcff", "\udcfe"], ["topic", "publish", "a", "\udcff"]):
@@ -215,6 +222,7 @@ def get(*words: str) -> Range:
     return kv.get_of(found, found.args)
 
 
+@pytest.mark.medium
 def test_get_becomes_a_range() -> None:
     """The flags of get become the bounds, order and filters of a range."""
     assert get("a") == Range(b"a")
@@ -228,6 +236,7 @@ def test_get_becomes_a_range() -> None:
     assert get("a", "--order=DESCEND").sort_order == SortOrder.DESCEND
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("words", "status"),
     [
@@ -368,6 +377,7 @@ def test_lock_list_hints_at_lock_ls(capsys: pytest.CaptureFixture[str]) -> None:
         assert ("`coordctl lock ls`" in capsys.readouterr().err) == (words == "list")
 
 
+@pytest.mark.medium
 def test_ls_and_list_are_synonyms() -> None:
     """Every group accepts both words; where they are arguments, they stay as typed."""
     tree = completion.walk(build_parser(), "")

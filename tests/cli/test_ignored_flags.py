@@ -57,6 +57,7 @@ def test_exactly_the_ignored_flags_are_named(
     assert sorted(named) == sorted(re.findall(r"!([\w-]+)", line))
 
 
+@pytest.mark.medium
 @pytest.mark.process
 def test_a_command_succeeds_after_the_warning() -> None:
     """This includes the flags whose effect depends on the cluster, on `at` or on the input."""

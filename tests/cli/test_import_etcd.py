@@ -24,6 +24,7 @@ def test_writes_in_flight_are_bounded_by_number_and_size() -> None:
     assert BATCH_BYTES // 2 < max(sizes) <= BATCH_BYTES
 
 
+@pytest.mark.medium
 @pytest.mark.process
 def test_a_missing_password_is_prompted_for(tmp_path: Path) -> None:
     """A user without a password is prompted for it; no answer is an error."""

@@ -14,6 +14,7 @@ for error in asyncio.CancelledError("the member stopped"), asyncio.CancelledErro
 """
 
 
+@pytest.mark.medium
 @pytest.mark.process
 def test_only_an_unexplained_cancellation_is_logged_as_an_exception():
     command = [sys.executable, "-c", PROGRAM]

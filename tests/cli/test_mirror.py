@@ -13,6 +13,7 @@ from coordinator_sdk.protocol.kv import Put
 from tests.support.member import running
 
 
+@pytest.mark.medium
 async def test_large_values_are_copied(tmp_path: Path) -> None:
     """Values that exceed one request are split over several; a record too large by itself is
     reported."""

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.ctl import Ctl, environment
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 
 def test_a_team_is_added_shown_and_removed(ctl: Ctl) -> None:

@@ -17,7 +17,7 @@ from coordinator_sdk.testing import running
 from tests.support.ctl import Ctl
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 ADMIN = ("--user", "admin:secret")
 OUTAGE = (

@@ -22,7 +22,7 @@ from coordinator_sdk.web import coordinated
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 SERVE = """
 import http.server, os, signal, sys

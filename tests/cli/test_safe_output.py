@@ -32,6 +32,7 @@ PASSWORDS = [
 ]
 
 
+@pytest.mark.medium
 def test_commands_print_only_through_the_output_layer(repository: Path) -> None:
     """So a new command cannot forget to escape."""
     direct = re.compile(r"(?<![\w.])print\(|sys\.std(out|err)\.(buffer|write)|print_exc\(")
@@ -82,6 +83,7 @@ def test_stored_controls_do_not_reach_a_terminal(server: CoordinatorProcess) -> 
     assert "cannot write a backup to a terminal" in on_terminal(ctl, "snapshot", "save", "-")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("password", PASSWORDS)
 def test_the_server_prints_no_password(
     password: str, capsys: pytest.CaptureFixture[str], tmp_path: Path

@@ -27,6 +27,7 @@ def listener(tmp_path: Path) -> Iterator[socket.socket]:
         yield one
 
 
+@pytest.mark.medium
 @pytest.mark.process
 def test_a_unit_of_the_type_notify_becomes_ready(listener: socket.socket, tmp_path: Path) -> None:
     """A member sends READY=1 once it serves, watchdog pings if they are wanted, and a notice when
@@ -50,6 +51,7 @@ def test_an_abstract_notify_socket_works() -> None:
         assert one.recv(4096) == b"READY=1\nSTATUS=a b"
 
 
+@pytest.mark.medium
 async def test_a_waiting_member_names_its_missing_peer(
     listener: socket.socket, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -16,6 +16,7 @@ from tests.support.waiting import PATIENCE_SECONDS
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.medium
 async def test_only_a_full_disk_prevents_the_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

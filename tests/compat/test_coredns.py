@@ -23,7 +23,7 @@ from coordinator_sdk.testing import free_port
 from tests.docs.blocks import blocks
 from tests.support.member import Running, running
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(60)]
 
 TYPES = {"A": 1, "CNAME": 5, "TXT": 16, "AAAA": 28, "SRV": 33}
 NXDOMAIN = 3

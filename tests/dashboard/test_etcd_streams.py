@@ -25,6 +25,7 @@ WATCH = """([url, subprotocols]) => new Promise((done, fail) => {
 })"""
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("subprotocols", [[], ["Bearer", "token.7"]])
 def test_a_page_watches_keys_over_a_websocket(
     browser: Browser, cluster: ClusterProcess, subprotocols: list[str]

@@ -33,6 +33,7 @@ def test_the_cluster_page_shows_the_members(tab: Tab, cluster: ClusterProcess) -
     expect(tab.page.locator(".state")).to_have_text(re.compile("Live"))
 
 
+@pytest.mark.medium
 def test_the_overview_counts_a_shared_lock_once(tab: Tab, client: Client) -> None:
     """The Overview counts locks as their page does, and it counts jobs and schedules."""
     with (
@@ -69,6 +70,7 @@ def test_changes_show_without_a_reload(tab: Tab, client: Client) -> None:
     assert written.revision > 0
 
 
+@pytest.mark.medium
 def test_a_past_revision_is_shown_read_only(tab: Tab, client: Client, contents: Contents) -> None:
     """At a past revision the page shows what the SDK reads there, and nothing can be changed."""
     with client.locks.lock("later", owner="x"):
@@ -84,6 +86,7 @@ def test_a_past_revision_is_shown_read_only(tab: Tab, client: Client, contents: 
         tab.shows("later")
 
 
+@pytest.mark.medium
 def test_hostile_names_are_only_text(tab: Tab) -> None:
     """Names with markup are shown as they are, and run nothing."""
     tab.open()
@@ -93,6 +96,7 @@ def test_hostile_names_are_only_text(tab: Tab) -> None:
         assert tab.page.locator("main img").count() == 0
 
 
+@pytest.mark.medium
 def test_an_open_page_writes_nothing(tab: Tab, client: Client) -> None:
     """An open page creates no revision."""
     tab.open()
@@ -105,6 +109,7 @@ def test_an_open_page_writes_nothing(tab: Tab, client: Client) -> None:
     assert client.kv.range("nothing").revision == before
 
 
+@pytest.mark.medium
 def test_permits_are_released_by_force(tab: Tab, client: Client) -> None:
     """The page of semaphores shows holders and waiters, and revokes permits."""
     with client.locks.semaphore("licence", limit=3, owner="keeper"):
@@ -123,6 +128,7 @@ def test_permits_are_released_by_force(tab: Tab, client: Client) -> None:
         assert "asleep" in stuck.reason_lost
 
 
+@pytest.mark.medium
 def test_a_participant_is_removed(tab: Tab, client: Client) -> None:
     """The page of groups shows participants by rank and the reserve, and removes one."""
     stuck = client.groups.join("crew", owner="sleeper", size=1)
@@ -140,6 +146,7 @@ def test_a_participant_is_removed(tab: Tab, client: Client) -> None:
     assert "asleep" in stuck.reason_lost
 
 
+@pytest.mark.medium
 def test_a_latch_is_reset(tab: Tab, client: Client) -> None:
     """The page of latches shows who has arrived and who is missing, and resets a latch."""
     client.groups.latch("caches", ["near", "far"]).arrive("near")
@@ -154,6 +161,7 @@ def test_a_latch_is_reset(tab: Tab, client: Client) -> None:
     assert client.latches.get("caches").count == 0
 
 
+@pytest.mark.medium
 def test_a_document_is_shown_with_its_trial(tab: Tab, client: Client) -> None:
     """The configuration page shows the current document, the one on trial, and who changed it."""
     client.config.put("limits", {"max_items": 50})
@@ -168,6 +176,7 @@ def test_a_document_is_shown_with_its_trial(tab: Tab, client: Client) -> None:
     tab.shows('"max_items": 80', "promoted from 10 % and web-3")
 
 
+@pytest.mark.medium
 def test_a_lock_is_handed_over(tab: Tab, client: Client) -> None:
     """The page asks the holder to leave, and shows that it is asked."""
     with client.locks.lock("baton", owner="first") as lock:
@@ -202,6 +211,7 @@ def test_a_lock_is_released_by_force(tab: Tab, client: Client) -> None:
     assert client.locks.get("stuck").holder is None
 
 
+@pytest.mark.medium
 def test_one_holder_of_a_shared_lock_is_released(tab: Tab, client: Client) -> None:
     """The page of locks shows all holders of a shared lock, and releases one of them by force."""
     with client.locks.lock("catalog", shared=True, owner="reader"):
@@ -220,6 +230,7 @@ def test_one_holder_of_a_shared_lock_is_released(tab: Tab, client: Client) -> No
         assert [holder.owner for holder in client.locks.get("catalog").holders] == ["reader"]
 
 
+@pytest.mark.medium
 def test_names_are_found_by_typing(tab: Tab, client: Client) -> None:
     """Ctrl K, part of a name and Enter open the match, even a lock that is free."""
     with client.locks.lock("night-watch", owner="guard"):
@@ -241,6 +252,7 @@ def test_names_are_found_by_typing(tab: Tab, client: Client) -> None:
     expect(tab.page.get_by_role("dialog")).to_contain_text("No results for")
 
 
+@pytest.mark.medium
 def test_a_typed_address_leads_to_its_page(tab: Tab, client: Client) -> None:
     """Paths without a `#` open their page, names with slashes included; filters are kept."""
     with client.locks.lock("deploy/prod", owner="ci-7"):
@@ -256,6 +268,7 @@ def test_a_typed_address_leads_to_its_page(tab: Tab, client: Client) -> None:
             tab.shows(*texts)
 
 
+@pytest.mark.medium
 def test_a_lock_shows_its_former_holders(tab: Tab, client: Client) -> None:
     """The history names who took it and for how long, and who was forced off and why."""
     with client.locks.lock("told", owner="ada"):
@@ -268,6 +281,7 @@ def test_a_lock_shows_its_former_holders(tab: Tab, client: Client) -> None:
     tab.shows("This lock is not held")
 
 
+@pytest.mark.medium
 def test_the_overview_is_small() -> None:
     """HTML, scripts and styles that the Overview loads are at most 120 kB, compressed."""
     manifest = WEB / "dist" / ".vite" / "manifest.json"

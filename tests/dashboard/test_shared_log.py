@@ -11,6 +11,7 @@ from tests.dashboard.browser import tab_of
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
+@pytest.mark.medium
 def test_the_overview_names_the_system_that_keeps_the_log(browser: Browser) -> None:
     """There is neither a leader nor a quorum, and nothing shows one."""
     with running() as etcd:

@@ -31,6 +31,7 @@ def found(pattern: re.Pattern[str]) -> set[tuple[str, str]]:
     return {(name, path) for name, text in texts.items() for path in pattern.findall(text)}
 
 
+@pytest.mark.medium
 def test_every_recipe_and_deployment_uses_one_directory() -> None:
     """A command of the manual reaches the data of the systemd unit, the image and the manifests."""
     settings = found(SETTING)

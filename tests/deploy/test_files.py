@@ -45,6 +45,7 @@ def test_the_image_does_not_run_as_root(repository: Path) -> None:
     assert last["RUN"].endswith(last["VOLUME"])
 
 
+@pytest.mark.medium
 def test_the_manifests_fit_their_schemas(repository: Path) -> None:
     """Kubernetes knows every field of the manifests."""
     judge = program(repository, "deploy/bin/kubernetes-validate")
@@ -70,6 +71,7 @@ def test_compose_builds_the_image_once_and_never_pulls_it(repository: Path, file
     assert set(policies) == {"never"}
 
 
+@pytest.mark.medium
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed")
 def test_the_systemd_unit_is_valid_and_hardened(repository: Path, tmp_path: Path) -> None:
     """systemd understands every line of the unit, and finds it well protected."""

@@ -18,7 +18,7 @@ from tests.deploy.programs import program
 from tests.docs.blocks import blocks
 from tests.support.waiting import block_until
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 
 def test_nginx_in_front_of_a_member(repository: Path, tmp_path: Path) -> None:

@@ -25,6 +25,7 @@ def folder(repository: Path) -> Path:
     return repository / "deploy/postgres"
 
 
+@pytest.mark.medium
 def test_the_manifests_fit_their_schemas(repository: Path, folder: Path) -> None:
     """Kubernetes knows every field of the manifests."""
     judge = program(repository, "deploy/bin/kubernetes-validate")

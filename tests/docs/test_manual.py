@@ -44,6 +44,7 @@ def places(entries: object) -> Iterator[str]:
         yield from places(list(entries.values()))
 
 
+@pytest.mark.medium
 def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
     """Each page appears in the navigation once, and the table of contents lists every guide."""
     pages = write_pages(tmp_path)
@@ -64,6 +65,7 @@ def test_the_navigation_keeps_the_groups_of_the_contents() -> None:
     assert "sdk/typescript/README.md" in groups["Interfaces"]
 
 
+@pytest.mark.medium
 def test_the_site_assumes_no_checkout_and_no_address(tmp_path: Path) -> None:
     """The home page does not ask for `make`, and links to the SDK reference stay on the member."""
     write_pages(tmp_path)
@@ -97,6 +99,7 @@ def test_every_setting_has_its_row(tmp_path: Path) -> None:
         assert f"| `--{flag}`<br>`COORDINATOR_{setting.name.upper()}` |" in text
 
 
+@pytest.mark.medium
 def test_the_manual_is_built_by_one_process_at_a_time(tmp_path: Path) -> None:
     """`make run` has the manual built by one process at a time, whose output is kept."""
     folder, log = tmp_path / "tools/manual", tmp_path / ".venv/.manual.log"

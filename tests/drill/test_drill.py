@@ -39,6 +39,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
+@pytest.mark.medium
 def test_cached_disk_loses_unsynced_data_on_kill(tmp_path: Path):
     """What the cached disk had not synced is gone after a SIGKILL, and nothing else is."""
     target = tmp_path / "file"

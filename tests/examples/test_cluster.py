@@ -68,6 +68,7 @@ def test_three_members_with_one_log_view(repository: Path, tmp_path: Path) -> No
     assert (tmp_path / "data/cluster/m2").is_dir()
 
 
+@pytest.mark.medium
 def test_a_port_that_is_in_use_is_named(repository: Path, tmp_path: Path) -> None:
     """If another program uses one of the members' ports, none is started, and the port is named."""
     port = free_port((0, 1))

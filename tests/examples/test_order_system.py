@@ -189,6 +189,7 @@ async def statuses_until_gone(client: Client, ready: Callable[[], None]) -> dict
     return shown
 
 
+@pytest.mark.medium
 async def test_the_demo_exits_cleanly_on_ctrl_c(whole_demo: Demo, client: Client) -> None:
     """On Ctrl-C the instances drain and deregister, and no process is left."""
     demo = whole_demo

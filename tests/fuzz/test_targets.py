@@ -66,6 +66,7 @@ def test_past_faults_stay_fixed(target: Target) -> None:
     within_memory(parse, module.FAULTS)
 
 
+@pytest.mark.medium
 def test_mutations_get_a_result_or_the_parsers_own_error(target: Target) -> None:
     """Mutated seeds raise nothing unexpected; some are accepted and some are refused."""
     module, parse = target

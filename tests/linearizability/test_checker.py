@@ -180,12 +180,14 @@ def operations(draw: st.DrawFn) -> Operation:
     return op(kind, called, returned, value, draw(VALUES), succeeded=draw(st.booleans()))
 
 
+@pytest.mark.medium
 @given(st.lists(operations(), max_size=6))
 def test_the_checker_agrees_with_brute_force(history: list[Operation]):
     """On small histories the verdict is that of trying every order."""
     assert (check_register(history) is None) == is_linearizable(history)
 
 
+@pytest.mark.medium
 @given(st.lists(operations().filter(lambda one: one.kind in (PUT, GET)), max_size=6))
 def test_the_checker_agrees_with_brute_force_on_distinct_values(history: list[Operation]):
     """The verdict is the same when distinct values let unknown writes be omitted or bounded."""
@@ -201,6 +203,7 @@ def test_the_checker_agrees_with_brute_force_on_distinct_values(history: list[Op
     assert (check_register(distinct) is None) == is_linearizable(distinct)
 
 
+@pytest.mark.medium
 @given(st.lists(operations().filter(lambda one: one.kind != DELETE), max_size=6))
 def test_the_checker_agrees_with_brute_force_on_distinct_swaps(history: list[Operation]):
     """The verdict is the same when unseen writes serve only to explain failed swaps."""

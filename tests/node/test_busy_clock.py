@@ -17,6 +17,8 @@ from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
 from tests.support.virtual import VirtualCluster, play
 
+pytestmark = pytest.mark.medium
+
 BEATS_MAX = 4
 """Ten times as much is to be done as fits between two beats, if nobody looks in between."""
 

@@ -27,6 +27,7 @@ def test_a_key_names_its_object(key, subject):
     assert Subject.of_key(key) == subject
 
 
+@pytest.mark.medium
 def test_failures_are_bounded_and_printable(caplog):
     """Neither many failures nor a long text use much memory, and no escape code is logged."""
     containment = Containment()

@@ -19,6 +19,8 @@ from coordinator_sdk.protocol.kv import Delete, Put
 from tests.node.running import config, running, value
 from tests.storage.batches import end_retry_pause
 
+pytestmark = pytest.mark.medium
+
 
 async def test_failed_sync_stops_the_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """A failed fdatasync stops the node with the reason; the write is never acknowledged."""

@@ -115,6 +115,7 @@ def test_halving_ignores_skipped_revisions() -> None:
     assert due(machine, HistoryRetention(history_bytes=50_000)) == [Compact(keyspace.revision - 50)]
 
 
+@pytest.mark.medium
 async def test_the_configured_quota_applies_to_the_first_writes(tmp_path: Path) -> None:
     """A member does not wait for its first tick, whether it is new or has a raised quota."""
     timing: dict[str, Any] = {"heartbeat_interval": 5000, "election_timeout": 50_000}

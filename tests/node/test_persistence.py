@@ -16,6 +16,7 @@ from tests.node.running import running
 from tests.replica.raw import order_of
 
 
+@pytest.mark.medium
 async def test_revision_times_survive_a_restart(tmp_path: Path):
     """After a restart, the times of all uncompacted revisions are still known."""
     async with running(tmp_path) as node:
@@ -130,6 +131,7 @@ async def test_a_single_member_keeps_no_log_in_memory(tmp_path: Path):
     await target.stop()
 
 
+@pytest.mark.medium
 async def test_history_is_read_in_parts_of_bounded_size(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

@@ -11,6 +11,8 @@ from coordinator.state.keyspace.watch import DELIVERIES_MAX
 from coordinator_sdk.protocol.kv import Event, Put, Watch
 from tests.node.running import running
 
+pytestmark = pytest.mark.medium
+
 REVISIONS = 3000
 
 

@@ -16,6 +16,8 @@ from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 PATHS = ("/v1/maintenance/snapshot", "/v3/maintenance/snapshot")
 
 

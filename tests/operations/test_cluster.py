@@ -147,6 +147,7 @@ async def test_idle_clients_learn_of_member_changes(hasty: Running) -> None:
         assert header.members != before
 
 
+@pytest.mark.medium
 async def test_a_retried_member_removal_cannot_break_quorum(tmp_path: Path) -> None:
     """While one voter is down, a healthy one is not removed, not even by a retry on another
     connection."""

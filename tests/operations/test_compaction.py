@@ -14,6 +14,8 @@ from coordinator_sdk.ops import put
 from coordinator_sdk.testing import free_port
 from tests.support.member import Running, running
 
+pytestmark = pytest.mark.medium
+
 KEYS, ROUNDS = 100, 40
 
 

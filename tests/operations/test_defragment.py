@@ -21,6 +21,7 @@ async def fill(client: Client, database: Path) -> None:
     await client.kv.compact(written.revision, physical=True)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("face", ["sdk", "http", "grpc"])
 async def test_defragmenting_releases_disk_space(tmp_path: Path, face: str):
     """On every interface, the database has shrunk when the response arrives."""

@@ -17,6 +17,8 @@ from coordinator_sdk.protocol.tickets import TicketState
 from tests.support.member import few, running
 from tests.support.raw_clients import Socket
 
+pytestmark = pytest.mark.medium
+
 
 async def granted(socket: Socket) -> int:
     """Take a free lock in a new session; gives the request, whose stream may go on."""

@@ -15,6 +15,8 @@ from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 async def _status(member: Running, target: str) -> int:
     return (await member.request("GET", target)).status

@@ -30,6 +30,8 @@ from tests.support.requests import body_of
 from tests.support.users import PASSWORD, Guarded, guarded
 from tests.support.waiting import poll, until
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[Guarded]:

@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from coordinator.domains import apis
 from coordinator.operations.quotas import PAGE_MAX
 from coordinator.server.etcd.errors import status_of
@@ -12,6 +14,8 @@ from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Put, Txn
 from tests.support.member import running
 from tests.support.users import KEYS, guarded
+
+pytestmark = pytest.mark.medium
 
 ANY_PORT = ("http://127.0.0.1:0",)
 

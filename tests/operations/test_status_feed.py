@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from coordinator_sdk.protocol.cluster import (
     ClusterSample,
     ClusterWatch,
@@ -16,6 +18,8 @@ from coordinator_sdk.protocol.kv import Put, PutResult
 from tests.support.cluster import together
 from tests.support.member import running
 from tests.support.raw_clients import Socket
+
+pytestmark = pytest.mark.medium
 
 
 async def sample(socket: Socket, *, leads: bool = True) -> ClusterSample:

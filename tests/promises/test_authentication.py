@@ -21,6 +21,8 @@ from tests.support.cluster import guard
 from tests.support.requests import body_of
 from tests.support.users import COST, KEYS, PASSWORD, Guarded
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.guarantee("apply-time-authorization")
 def test_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):

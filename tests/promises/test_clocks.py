@@ -15,6 +15,8 @@ from tests.promises.members import AnyMembers, simulated
 from tests.replica.durations import HOUR_MS, YEAR_MS, keep_writing
 from tests.support.stepped import SteppedMember
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.guarantee("wall-clock-independence")
 def test_wall_clock_jumps_expire_nothing(member: AnyMembers):

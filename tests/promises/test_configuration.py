@@ -61,6 +61,7 @@ def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:
     return Pair(**document) if document.get("left") == document.get("right") else former
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("valid-configuration")
 async def test_programs_keep_the_newest_valid_configuration(size: int, tmp_path: Path) -> None:
     """Through writes, trials, rollbacks, invalid versions and deletions, each instance has the

@@ -21,6 +21,7 @@ from tests.promises.members import AnyMembers
 GROUP = ("default", "billing")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.guarantee("consumer-group-delivery")
 def test_a_message_is_held_by_one_member(member: AnyMembers, seed: int):

@@ -15,6 +15,7 @@ from tests.promises.members import serving, url_of
 pytestmark = pytest.mark.production
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("consistent-local-copies")
 async def test_a_local_copy_shows_one_revision(
     size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -27,6 +27,8 @@ from tests.node.running import copied, running, value
 from tests.promises.members import serving, simulated, url_of
 from tests.support.virtual import VirtualCluster, play
 
+pytestmark = pytest.mark.medium
+
 KEYS = 40
 QUOTA_BYTES = 10_000
 

@@ -72,6 +72,7 @@ class Worker:
         return SemaphoreAcquire(*place, 2, self.rng.choice((1, 2)), owner, holds=holds)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.guarantee("deadlock-detection")
 def test_no_worker_waits_forever_in_a_deadlock(member: AnyMembers, seed: int) -> None:

@@ -13,7 +13,7 @@ from coordinator_sdk.errors import Exhausted
 from tests.promises.members import serving, url_of
 from tests.support.member import few
 
-pytestmark = pytest.mark.production
+pytestmark = [pytest.mark.medium, pytest.mark.production]
 
 BAD: tuple[tuple[str, str, Any, str], ...] = (
     ("PUT", "/v1/kv/a?lease=xyz", b"v", "lease"),

@@ -25,6 +25,8 @@ from coordinator_sdk.protocol.groups import (
 from coordinator_sdk.protocol.sessions import SessionClose
 from tests.promises.members import AnyMembers, serving, url_of
 
+pytestmark = pytest.mark.medium
+
 NAME = ("default", "crew")
 SIZE = 3
 

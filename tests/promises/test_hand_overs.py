@@ -37,6 +37,7 @@ def passes(member: AnyMembers, session: int, token: int) -> bool:
     return True
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.guarantee("gapless-hand-over")
 def test_a_hand_over_leaves_no_gap_in_leadership(member: AnyMembers, seed: int):

@@ -23,6 +23,7 @@ from tests.promises.members import serving
 pytestmark = pytest.mark.production
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("user-isolation")
 @pytest.mark.own_authentication
 async def test_the_data_of_another_team_changes_no_answer(size: int, tmp_path: Path):

@@ -16,6 +16,8 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from tests.promises.members import AnyMembers
 from tests.support import processes as chaos
 
+pytestmark = pytest.mark.medium
+
 JOB = ("default", "schema")
 
 

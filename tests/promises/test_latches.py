@@ -15,6 +15,7 @@ NAME = ("default", "warm")
 COUNT = 3
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.guarantee("latches")
 def test_a_latch_opens_when_all_have_arrived(member: AnyMembers, seed: int):

@@ -32,6 +32,7 @@ CLOCKS = 0.01
 SERVICE = ("default", "web", "one")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.guarantee("no-early-expiry")
 def test_nothing_expires_early(seed: int):
@@ -86,6 +87,7 @@ def test_nothing_expires_early(seed: int):
     play(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("heartbeat_ms", [10, 10_000])
 @pytest.mark.guarantee("eventual-expiry")
 def test_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):

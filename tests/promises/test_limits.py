@@ -90,6 +90,7 @@ class Crowd:
                 self.granted[session] = self.member.elapsed_ms, units
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.guarantee("shared-rate-limits")
 def test_all_clients_together_keep_to_the_rate(member: AnyMembers, seed: int):

@@ -31,6 +31,8 @@ from tests.promises.figures import CLOCKS_DIFFER, SHORTEST_TTL
 from tests.promises.members import AnyMembers, simulated
 from tests.support import processes as chaos
 
+pytestmark = pytest.mark.medium
+
 NAME = ("default", "job")
 TTL_MS = 4000
 STOPPED_TTL = 8.0

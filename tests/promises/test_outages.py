@@ -24,6 +24,7 @@ from tests.support.virtual import VirtualCluster, play
 from tests.support.waiting import until
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.guarantee("majority-availability")
 def test_a_minority_may_fail(size: int):
@@ -61,6 +62,7 @@ def test_a_minority_may_fail(size: int):
     play(scene, size)
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("complete-backups")
 @pytest.mark.production
 async def test_a_backup_holds_every_acknowledged_write(tmp_path: Path):
@@ -91,6 +93,7 @@ async def test_a_backup_holds_every_acknowledged_write(tmp_path: Path):
         assert (answer.status, answer.error["code"]) == (503, NoLeader.code)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(1000, 1008))
 @pytest.mark.guarantee("no-reuse-after-restore")
 def test_a_restore_reuses_no_revision_token_or_sequence(seed: int):

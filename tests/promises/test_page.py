@@ -157,6 +157,7 @@ def shortcuts(test: Test) -> Iterator[str]:
             yield f"{test.name}: {ast.unparse(node)}"
 
 
+@pytest.mark.medium
 def test_every_guarantee_is_tested_on_three_members():
     """Each guarantee has a test on a cluster, unless it is listed with a reason."""
     tests = list(guarantee_tests())

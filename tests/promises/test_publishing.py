@@ -13,6 +13,7 @@ from coordinator_sdk.protocol.topics import TopicPublish
 from tests.promises.members import AnyMembers
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.guarantee("message-deduplication")
 def test_a_message_with_an_id_is_published_once(member: AnyMembers, seed: int):

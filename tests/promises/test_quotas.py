@@ -18,6 +18,7 @@ pytestmark = pytest.mark.production
 QUOTA = 20_000
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("quota-isolation")
 async def test_a_quota_stops_only_its_owner(size: int, tmp_path: Path):
     """A flood through several members ends within one request of the quota on all of them. Locks

@@ -139,6 +139,7 @@ def test_a_lagging_member_returns_no_stale_state():
     play(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("historical-reads")
 def test_past_revisions_are_readable_until_compacted(size: int):
     """Every revision can be read as it was until it is compacted; after that the error says so."""

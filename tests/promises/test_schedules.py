@@ -24,6 +24,7 @@ NAME = ("default", "tick")
 DAY_MS = 86_400_000
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("tries", [1, 2])
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.guarantee("one-run-per-scheduled-time")

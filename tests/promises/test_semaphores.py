@@ -18,6 +18,8 @@ from coordinator_sdk.protocol.tickets import GRANTED, TicketState
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.promises.members import AnyMembers
 
+pytestmark = pytest.mark.medium
+
 NAME = ("default", "gpu")
 LIMIT = 4
 

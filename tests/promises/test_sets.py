@@ -72,6 +72,7 @@ class Crowd:
         return True
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.guarantee("atomic-lock-sets")
 def test_a_lock_set_is_held_entirely_or_not_at_all(member: AnyMembers, seed: int):

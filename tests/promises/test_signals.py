@@ -120,6 +120,7 @@ class Server:
         return items[self.looked_at :]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.guarantee("at-most-once-requests")
 async def test_a_request_is_handled_at_most_once(seed: int):
@@ -222,6 +223,7 @@ async def test_signals_arrive_in_order_and_never_twice(seed: int):
     )
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("at-most-once-requests")
 @pytest.mark.production
 async def test_requests_and_signals_cross_members_at_most_once(tmp_path: Path):

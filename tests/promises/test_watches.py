@@ -19,6 +19,8 @@ from tests.promises.members import AnyMembers, serving, url_of
 from tests.support.cluster import NAMES, together
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 CHANGES = 120
 

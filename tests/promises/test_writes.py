@@ -117,6 +117,7 @@ def test_large_results_are_kept_up_to_their_bounds(member: AnyMembers, over: boo
     assert CLIENT_BYTES_MAX >= 4 * LARGE_RESULT_BYTES_MAX
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("client-tracking")
 def test_a_connected_client_is_never_evicted(member: AnyMembers, monkeypatch: pytest.MonkeyPatch):
     """However many clients connect and leave, a connected one stays known, and a disconnected one
@@ -148,6 +149,7 @@ def test_a_connected_client_is_never_evicted(member: AnyMembers, monkeypatch: py
     assert not known(2)
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("definite-failures")
 def test_a_write_reported_as_not_applied_never_appears():
     """While members are cut off and rejoin, no write that was rejected as not applied ever appears,
@@ -199,6 +201,7 @@ def test_a_write_reported_as_not_applied_never_appears():
     play(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("stands", ["at a member alone", "in the log of the leader"])
 @pytest.mark.guarantee("no-late-writes")
 def test_a_write_in_doubt_is_decided_before_later_writes(stands: str):
@@ -234,6 +237,7 @@ def test_a_write_in_doubt_is_decided_before_later_writes(stands: str):
     play(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.guarantee("atomic-transactions")
 def test_transactions_and_session_ends_are_atomic(member: AnyMembers):
     """A transaction that fails at any of its operations leaves no trace, and a session ends in one

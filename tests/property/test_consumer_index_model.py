@@ -143,6 +143,7 @@ class Trial:
             ), "a removed message was not reported"
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(4))
 def test_order_and_accounting_hold_whatever_falls_between_two_slices(seed: int) -> None:
     """Each message is delivered once and in publish order, or removed and reported as a gap."""

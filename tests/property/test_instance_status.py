@@ -154,6 +154,7 @@ async def play(
     return f"{event} {is_on}", process
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("first_seed", [0, 50])
 async def test_no_order_of_events_leaves_a_wrong_status(first_seed: int) -> None:
     """After every event, the listed status and weight are those of the model."""

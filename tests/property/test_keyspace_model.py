@@ -536,6 +536,7 @@ def tiny_slices(monkeypatch) -> None:
         monkeypatch.setattr(module, "CHUNK_KEYS", 2)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("examples", [20, pytest.param(80, marks=pytest.mark.slow)])
 def test_the_keyspace_agrees_with_a_model_that_keeps_everything(tiny_slices, examples: int) -> None:
     """Reads, events, hashes, quota and reloads agree with a naive model, whatever happens."""

@@ -162,6 +162,7 @@ async def overdrafts(folder: Path, seed: int, rounds: int, monkeypatch: Any) -> 
     return found
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("seed", "rounds"),
     [(1, 10), *(pytest.param(seed, 64, marks=pytest.mark.slow) for seed in (2, 3))],

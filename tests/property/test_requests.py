@@ -9,6 +9,7 @@ from coordinator.domains.schedules.timetable import timetable_of
 from tests.property.requests.trial import Coverage, Trial, Violation
 
 
+@pytest.mark.medium
 @pytest.mark.timeout(180)
 async def test_a_member_survives_valid_requests_of_every_operation(tmp_path):
     """Every operation gets generated requests, while time passes and the member restarts."""

@@ -392,6 +392,7 @@ def small_portions(monkeypatch) -> None:
     monkeypatch.setattr(catchup, "PASS_WATCHERS_MAX", 3)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("examples", [50, pytest.param(250, marks=[pytest.mark.slow, *VARIANT])])
 def test_a_watch_sees_its_history_once_and_in_order(small_portions, examples: int) -> None:
     """A watch sees every event of its span once, in order, or is notified of what it missed."""

@@ -44,6 +44,7 @@ def picture(current: ProgressTracker) -> list[str]:
     return [str(current.config), *(f"{one} {its}" for one, its in current.progress.items())]
 
 
+@pytest.mark.medium
 @given(STEPS)
 def test_every_change_keeps_the_invariants(
     steps: list[tuple[str, list[ConfChangeSingle]]],
@@ -70,6 +71,7 @@ def test_every_change_keeps_the_invariants(
             assert config.outgoing == old.voters
 
 
+@pytest.mark.medium
 @given(STEPS)
 def test_every_configuration_can_be_restored(
     steps: list[tuple[str, list[ConfChangeSingle]]],
@@ -87,6 +89,7 @@ def test_every_configuration_can_be_restored(
         assert list(restored.progress) == list(current.progress)
 
 
+@pytest.mark.medium
 @given(CHANGES)
 def test_joint_and_simple_changes_give_the_same_configuration(
     changes: list[ConfChangeSingle],

@@ -41,6 +41,7 @@ BATCHES = st.lists(
 )
 
 
+@pytest.mark.medium
 @given(BATCHES, st.sampled_from([1, 126, 127, 16_382]), st.sampled_from([0, 1, 127, 128]))
 def test_sizes_add_up(batch: list[tuple[int, EntryType]], first: int, term: int) -> None:
     """The size of a batch is the sum of the sizes of its entries, however it is computed."""
@@ -66,6 +67,7 @@ def test_entry_size_does_not_depend_on_the_codec(one: Entry, size: int) -> None:
     assert entry_size(one) == size
 
 
+@pytest.mark.medium
 @given(st.lists(st.integers(0, 40), max_size=8), st.integers(0, 120))
 def test_a_limit_takes_the_longest_prefix_that_fits(lengths: list[int], size_max: int) -> None:
     """A limit of bytes gives the longest prefix within it, and at least one entry."""

@@ -6,6 +6,8 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -18,6 +20,7 @@ def rows() -> dict[int, list[tuple[str, str]]]:
     }
 
 
+@pytest.mark.medium
 def test_every_mistake_has_tests_that_exist():
     """Each of the twenty mistakes has a test, and every test that is named exists."""
     found = rows()

@@ -13,6 +13,7 @@ def progress(match: int = 3, following: int = 5, window: int = 256) -> FollowerP
     return FollowerProgress(match=match, next=following, inflights=Inflights(window))
 
 
+@pytest.mark.medium
 @given(st.lists(st.one_of(st.integers(1, 9), st.none())), st.integers(1, 4), st.integers(0, 30))
 def test_the_window_never_exceeds_its_limits(
     steps: list[int | None], count_max: int, bytes_max: int

@@ -2,6 +2,7 @@
 
 from itertools import product
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,6 +16,8 @@ from coordinator.raft.quorum import (
     majority_vote,
 )
 from tests.raft.tables import naive_committed
+
+pytestmark = pytest.mark.medium
 
 IDS = st.integers(1, 9)
 VOTERS = st.lists(IDS, unique=True, max_size=9).map(lambda ids: tuple(sorted(ids)))

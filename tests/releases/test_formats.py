@@ -24,6 +24,7 @@ print(json.dumps({str(kind.__struct_config__.tag): kind.__struct_fields__ for ki
 """
 
 
+@pytest.mark.medium
 def test_nothing_new_has_the_format_of_a_release(tmp_path: Path) -> None:
     """A command or field added after a release needs a later format, unless members may ignore the
     field. Otherwise members of that release would meet it in the log and have to stop."""

@@ -76,6 +76,7 @@ def test_api_keys_keep_their_lifetime_across_a_clock_jump():
             put(key)
 
 
+@pytest.mark.medium
 def test_a_clock_jump_causes_no_early_compaction():
     """Periodic compaction removes nothing early while a clock is ahead, and resumes afterwards."""
     member = SteppedMember()
@@ -117,6 +118,7 @@ def test_the_clock_stays_ahead_with_older_members():
     assert member.machine.clock_ms == member.wall_ms
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("behind_ms", [500, 5000, HOUR_MS, 20 * DAY_MS, YEAR_MS])
 def test_the_clock_never_returns_to_a_time_of_normal_work(behind_ms: int):
     """A leader whose clock is behind does not bring back what has expired."""

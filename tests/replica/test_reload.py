@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from tests.replica.commands import MEETING
 from tests.support.stepped import SteppedMember, state_of
 
+pytestmark = pytest.mark.medium
+
 STEPS = st.lists(
     st.one_of(
         MEETING,

@@ -187,6 +187,7 @@ def test_range_takes_prefix_by_keyword_as_kv_does() -> None:
     assert of_copy["prefix"].kind == of_cluster["prefix"].kind == Parameter.KEYWORD_ONLY
 
 
+@pytest.mark.medium
 async def test_a_copy_goes_stale_in_an_outage_and_resyncs(
     tmp_path: Path, unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -326,6 +327,7 @@ async def test_a_copy_keeps_its_instances_without_a_leader(tmp_path: Path) -> No
             assert registration.state == "registered"
 
 
+@pytest.mark.medium
 async def test_a_process_starts_from_the_copy_on_disk(
     tmp_path: Path,
     unused_tcp_port: int,

@@ -36,6 +36,7 @@ def test_the_round_trips_cover_every_struct() -> None:
     assert set(REQUESTS) <= set(every_struct())
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", every_struct(), ids=lambda kind: kind.__name__)
 def test_every_struct_survives_a_round_trip(kind: type[msgspec.Struct]) -> None:
     """Every struct of the contract comes back as it was, in both codecs."""
@@ -45,6 +46,7 @@ def test_every_struct_survives_a_round_trip(kind: type[msgspec.Struct]) -> None:
             assert codec.decode_value(codec.encode_value(value), kind) == value
 
 
+@pytest.mark.medium
 @BOTH
 @given(st.data())
 def test_requests_survive_a_round_trip(codec: Codec, data: st.DataObject) -> None:
@@ -312,6 +314,7 @@ def test_the_decoder_survives_any_messagepack(value: Any) -> None:
         assert all(isinstance(error, CoordinatorError) for _, error in failures)
 
 
+@pytest.mark.medium
 @given(st.binary(max_size=200) | st.text(max_size=200))
 def test_the_decoders_survive_any_bytes(data: bytes | str) -> None:
     """Whatever bytes or text arrive, both decoders answer with errors of the contract only."""
@@ -325,6 +328,7 @@ def test_the_decoders_survive_any_bytes(data: bytes | str) -> None:
                 continue
 
 
+@pytest.mark.medium
 @given(st.data())
 def test_a_corrupted_frame_is_decoded_or_rejected(data: st.DataObject) -> None:
     """A frame with changed bytes is decoded or rejected, in both codecs, and never crashes them."""
@@ -339,6 +343,7 @@ def test_a_corrupted_frame_is_decoded_or_rejected(data: st.DataObject) -> None:
             continue
 
 
+@pytest.mark.medium
 @BOTH
 @given(st.binary(max_size=100))
 def test_a_client_survives_any_frame(codec: Codec, data: bytes) -> None:

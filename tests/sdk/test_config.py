@@ -216,6 +216,7 @@ async def test_an_inaccessible_copy_folder_is_not_fatal(
             await until(lambda: "cannot be saved in" in caplog.text)
 
 
+@pytest.mark.medium
 @anew
 async def test_a_start_searches_at_most_100_versions(member: Running) -> None:
     """Only the last hundred versions are searched for a valid document."""
@@ -335,6 +336,7 @@ async def test_an_invalid_document_is_not_written(member: Running) -> None:
             await client.config.put("refused", Strict(1), share=5)
 
 
+@pytest.mark.medium
 @anew
 async def test_a_trial_reaches_a_stable_share_of_the_instances(member: Running) -> None:
     """A share of the instances gets the document on trial, the same ones after a restart and when
@@ -441,6 +443,7 @@ async def test_earlier_versions_survive_compaction(member: Running, plain: str) 
         assert (await client.config.rollback(name, revision=revisions[1])).value == document
 
 
+@pytest.mark.medium
 @anew
 async def test_the_archive_is_bounded_and_deleted_with_its_document(member: Running) -> None:
     """It is bounded in versions and bytes, and never prevents a write."""
@@ -464,6 +467,7 @@ async def test_the_archive_is_bounded_and_deleted_with_its_document(member: Runn
         assert not (await client.kv.range(prefix=key)).kvs
 
 
+@pytest.mark.medium
 @anew
 @pytest.mark.parametrize(("puts", "size"), [(16, 100_000), (1, 600_000)])
 async def test_the_archive_takes_what_fits_into_a_request(
@@ -481,6 +485,7 @@ async def test_the_archive_takes_what_fits_into_a_request(
             assert config.value == Plain(puts)
 
 
+@pytest.mark.medium
 async def test_a_program_starts_without_the_cluster(
     tmp_path: Path, unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -538,6 +543,7 @@ async def test_threads_follow_documents(member: Running) -> None:
     await asyncio.to_thread(follow)
 
 
+@pytest.mark.medium
 @anew
 async def test_threads_follow_until_the_client_is_closed(member: Running) -> None:
     """A callback gets changes even if the result of `follow` is dropped; once the client is closed,

@@ -20,7 +20,7 @@ import coordinator_sdk
 from coordinator_sdk import Client, CoordinatorError, InvalidRequest, sync
 from coordinator_sdk.testing import CoordinatorProcess, running
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 NOT_DURATIONS = {"after", "moment", "random", "sent_at", "share"}
 """Arguments of type float that are points in time, fractions or random numbers."""

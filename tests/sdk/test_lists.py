@@ -20,6 +20,7 @@ def names_in(listed: list[Any]) -> list[str]:
     return [next(getattr(it, name) for name in fields if hasattr(it, name)) for it in listed]
 
 
+@pytest.mark.medium
 def test_every_list_is_paged_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """A list of any kind that does not fit on a page arrives complete and in order."""
     monkeypatch.setattr(_pages, "PAGE_ITEMS", 2)

@@ -40,6 +40,7 @@ def foreign_port() -> Iterator[int]:
         yield port
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("coordinator_server")
 @pytest.mark.parametrize("runner", ["test client", "pytest", "production"])
 async def test_a_foreign_port_is_registered_only_in_production(
@@ -152,6 +153,7 @@ def test_a_guessed_method_lists_the_real_ones(
             client.put("a", "1")
 
 
+@pytest.mark.medium
 async def test_an_address_that_is_not_a_host_is_reported(
     coordinator_client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -238,6 +240,7 @@ async def test_mistakes_with_a_plain_websocket_are_explained(
     assert "open the WebSocket at the path /v1/ws" in caplog.text
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("line", "hint"),
     [

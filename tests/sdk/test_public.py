@@ -46,6 +46,7 @@ def test_every_error_is_exported() -> None:
     assert missing == set()
 
 
+@pytest.mark.medium
 def test_importing_has_no_side_effects() -> None:
     """Importing the client starts no thread, opens no socket and loads no server."""
     code = (
@@ -56,6 +57,7 @@ def test_importing_has_no_side_effects() -> None:
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
+@pytest.mark.medium
 def test_a_client_imports_only_what_it_uses() -> None:
     """A program that reads keys does not pay for locks, topics and the rest."""
     code = (

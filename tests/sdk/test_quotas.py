@@ -11,6 +11,8 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from tests.support.member import running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 async def test_a_lost_instance_warns_and_returns_once_there_is_room(
     tmp_path: Path, caplog: pytest.LogCaptureFixture

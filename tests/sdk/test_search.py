@@ -34,6 +34,7 @@ def found(client: Client, text: str) -> list[tuple[str, str]]:
     return [(one.kind, one.name) for one in search(client, text).names]
 
 
+@pytest.mark.medium
 def test_every_kind_of_name_is_found(near: Client) -> None:
     """Every kind of thing is found by a part of its name, in any letter case."""
     near.kv.put("app/Findme", "x")

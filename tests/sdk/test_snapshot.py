@@ -25,6 +25,8 @@ from coordinator_sdk.errors import (
 )
 from tests.support.member import Running, running
 
+pytestmark = pytest.mark.medium
+
 
 def names(folder: Path) -> list[str]:
     return sorted(each.name for each in folder.iterdir())

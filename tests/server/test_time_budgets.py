@@ -14,6 +14,8 @@ from tests.support.member import running
 from tests.support.users import KEYS, guarded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture(autouse=True)
 def slow_member(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,6 +15,7 @@ def test_the_majority_serves(seed: int, is_shared: bool):
     assert LivenessRun(seed, is_shared=is_shared).play().violations == []
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("round_trip", "seconds_max"), [(0.002, 0.15), (0.08, 0.5), (0.3, 1.5)])
 def test_a_killed_leader_is_replaced_in_one_term(round_trip: float, seconds_max: float):
     """Campaigns do not interrupt each other, so a failover takes only a few round trips."""

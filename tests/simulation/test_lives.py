@@ -18,6 +18,8 @@ from tests.simulation.lives import restores
 from tests.simulation.removals import Removals
 from tests.simulation.standstills import Standstills, seeds
 
+pytestmark = pytest.mark.medium
+
 SEEDS = 25
 
 

@@ -10,6 +10,7 @@ SMOKE_SEEDS = [1, 2]
 MORE_SEEDS = range(3, 13)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "seed", [*SMOKE_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in MORE_SEEDS)]
 )

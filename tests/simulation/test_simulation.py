@@ -14,6 +14,7 @@ SMOKE_SEEDS = [1, 2, 4, 7]
 MORE_SEEDS = [seed for seed in range(1, 13) if seed not in SMOKE_SEEDS]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "seed", [*SMOKE_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in MORE_SEEDS)]
 )

@@ -89,6 +89,7 @@ def test_a_retry_must_match_its_ticket(machine, first, change, is_queued):
     assert machine.apply(first) == state
 
 
+@pytest.mark.medium
 def test_the_records_are_bounded_and_kept_at_a_full_quota(machine):
     machine.state.quota_bytes = 10_000
     machine.apply(Put(b"fills the reserve too", bytes(3 << 20)))
@@ -99,6 +100,7 @@ def test_the_records_are_bounded_and_kept_at_a_full_quota(machine):
     assert {each.state for each in recent} == {"cancelled"}
 
 
+@pytest.mark.medium
 async def test_the_sdk_leaves_no_record(tmp_path):
     async with running(tmp_path, domains=apis()) as member, Client(member.url) as client:
         async with client.locks.lock("a"):

@@ -89,6 +89,7 @@ async def fill(store: StateStore, megabytes: int) -> None:
         await store.write(batch(number, row(number, key=b"%d" % number, size=1 << 20)))
 
 
+@pytest.mark.medium
 async def test_a_large_backup_is_synced_in_portions(
     store: StateStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -103,6 +104,7 @@ async def test_a_large_backup_is_synced_in_portions(
     assert max(portions) < 4 << 20
 
 
+@pytest.mark.medium
 async def test_a_disk_failure_fails_the_backup(
     store: StateStore, backup: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -148,6 +150,7 @@ async def test_backup_includes_unwritten_changes(store: StateStore, tmp_path: Pa
     await queue.close()
 
 
+@pytest.mark.medium
 async def test_any_flipped_bit_is_refused(backup: Path):
     """A backup with one wrong bit anywhere is refused."""
     content = read(backup)

@@ -57,6 +57,7 @@ class LogAndState:
         self.database.crash()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("keep_bytes", [0, 300, 1 << 20])
 def test_no_stop_leaves_a_gap_between_log_and_state(keep_bytes: int):
     """Stopped anywhere between write, state write and cut, the log has what the state lacks."""

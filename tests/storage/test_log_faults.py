@@ -127,6 +127,7 @@ def live(files: FailingFiles, story: Story) -> None:
         assert len(story.outcomes) == len(story.batches)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_persistent", [False, True], ids=["once", "from then on"])
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC], ids=["EIO", "ENOSPC"])
 @pytest.mark.parametrize("keep_bytes", [0, 700, 1 << 30], ids=["lost", "torn", "kept"])

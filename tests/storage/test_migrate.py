@@ -70,6 +70,7 @@ def test_migrations_produce_the_declared_tables(tmp_path: Path):
     engine.dispose()
 
 
+@pytest.mark.medium
 def test_every_migration_can_be_undone_and_repeated(tmp_path: Path):
     """Every migration can be taken up, down and up again, and down undoes up."""
     path = tmp_path / "state.db"
@@ -87,6 +88,7 @@ def test_every_migration_can_be_undone_and_repeated(tmp_path: Path):
         before = revision
 
 
+@pytest.mark.medium
 def test_current_database_is_left_alone(tmp_path: Path):
     """Migrating an up-to-date database changes nothing and does not import Alembic."""
     path = tmp_path / "state.db"

@@ -24,6 +24,7 @@ stored = st.builds(
 )
 
 
+@pytest.mark.medium
 @given(st.lists(stored, max_size=4), numbers, numbers, st.integers(0, (1 << 32) - 1))
 def test_record_round_trip(batches: list[StoredBatch], epoch: int, previous: int, salt: int):
     """Every batch is decoded from its record, at any offset in a file."""
@@ -50,6 +51,7 @@ def test_batch_without_cut_reads_as_stored_batch():
     assert record.decode_body(body) == [StoredBatch(entries=[Entry(1, 1)])]
 
 
+@pytest.mark.medium
 @given(st.lists(st.sampled_from([b"\0" * 300, b"\0" * 511, b"\1", b"x" * 40]), max_size=40))
 def test_no_sector_of_a_record_is_nearly_zero(parts: list[bytes]):
     """Whatever a value holds, each sector of its record has several bytes that are not zero."""

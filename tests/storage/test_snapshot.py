@@ -178,6 +178,7 @@ async def test_impossible_rows_are_refused(tmp_path: Path, part: Any):
         await receive(tmp_path / "state.db", [header(), msgspec.msgpack.encode(part)])
 
 
+@pytest.mark.medium
 async def test_large_values_travel_in_bounded_chunks(tmp_path: Path):
     """Chunks stay near their size, whatever the sizes of the rows."""
     store = await StateStore.open(tmp_path / "a.db")
@@ -227,6 +228,7 @@ async def test_half_received_database_is_removed(state_path: Path, length: int):
     assert names(state_path.parent) == ["state.db"]
 
 
+@pytest.mark.medium
 async def test_replacement_survives_a_crash_at_every_step(
     state_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

@@ -39,6 +39,7 @@ async def assert_consistent(store: StateStore) -> int:
     return index
 
 
+@pytest.mark.medium
 async def test_power_cut_leaves_whole_batches(tmp_path: Path):
     """After a power cut at any point, the files hold exactly the batches up to some index."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -192,6 +193,7 @@ async def test_full_disk_is_recognised(tmp_path: Path):
     await store.close()
 
 
+@pytest.mark.medium
 async def test_cancelled_write_leaves_no_transaction_open(tmp_path: Path):
     """A write cancelled in flight is rolled back, and the next one works."""
     for turns in range(12):
@@ -292,6 +294,7 @@ async def test_closing_leaves_one_file(tmp_path: Path):
     assert [path.name for path in names(tmp_path)] == ["state.db"]
 
 
+@pytest.mark.medium
 async def test_cancelled_reads_do_no_harm(tmp_path: Path):
     """A read cancelled in flight blocks neither later reads nor closing."""
     store = await StateStore.open(tmp_path / "state.db")

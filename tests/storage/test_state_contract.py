@@ -283,6 +283,7 @@ async def test_abandoned_installation_leaves_the_database_unchanged(bench: Bench
         assert await all_versions(bench.store) == [row(2)]
 
 
+@pytest.mark.medium
 async def test_altered_stream_is_refused(bench: Bench):
     """A snapshot with a wrong bit, a missing piece or one too many is never finished."""
     chunks = await snapshot_of(9, 100)

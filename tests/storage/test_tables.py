@@ -18,6 +18,8 @@ from coordinator.storage.state import StateBatch, StateStore
 from coordinator.storage.stream import read_snapshot
 from tests.storage.batches import batch
 
+pytestmark = pytest.mark.medium
+
 
 def keys(name: str) -> list[Any]:
     """Some keys of a table of records."""

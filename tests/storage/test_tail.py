@@ -66,6 +66,7 @@ def test_trailing_zeros_are_skipped():
             assert used_length(image) == used
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("last", VALUES, ids=["short", "zeros", "nearly", "full"])
 def test_every_altered_byte_of_the_log_is_detected(last: bytes):
     """Any altered byte of a log is detected, used or not, in any segment."""
@@ -80,6 +81,7 @@ def test_every_altered_byte_of_the_log_is_detected(last: bytes):
     assert read(files).strays == []
 
 
+@pytest.mark.medium
 def test_every_altered_bit_of_the_last_header_is_detected():
     """A wrong bit in the header of the last record is damage, also where two sectors share it."""
     for size in range(400, 440):

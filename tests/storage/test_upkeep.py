@@ -30,6 +30,7 @@ def size(path: Path) -> int:
     return path.stat().st_size if path.exists() else 0
 
 
+@pytest.mark.medium
 async def test_the_database_shrinks_after_compaction(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -116,6 +117,7 @@ async def test_syncs_reach_the_disk_on_every_system(tmp_path: Path):
     await store.close()
 
 
+@pytest.mark.medium
 async def test_reads_share_few_connections(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Any number of concurrent history reads take turns on a few connections, in order."""
     store = await StateStore.open(tmp_path / "state.db")

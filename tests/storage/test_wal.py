@@ -254,6 +254,7 @@ while True:
 """
 
 
+@pytest.mark.medium
 def test_killed_writer_keeps_what_it_acknowledged(tmp_path: Path):
     """A process killed while writing finds every acknowledged entry again, three times over."""
     acknowledged = 0

@@ -6,6 +6,8 @@ from hypothesis import strategies as st
 
 from coordinator.wire import systemkey
 
+pytestmark = pytest.mark.medium
+
 TEXTS = st.text(st.sampled_from("\0\x01aé\uffff\U0010ffff"), max_size=4)
 NUMBERS = st.integers(0, (1 << 63) - 1)
 TUPLES = st.tuples(TEXTS, NUMBERS, TEXTS)

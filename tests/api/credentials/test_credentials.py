@@ -147,6 +147,7 @@ async def test_tokens_are_signed_with_the_configured_key(tmp_path: Path, method:
             await verifier.token()
 
 
+@pytest.mark.medium
 async def test_key_rotation_leaves_no_gap(tmp_path: Path) -> None:
     """During a rotation, tokens of both keys are accepted; changed files are reloaded."""
     old = written(tmp_path, "old.pem", private_pem(rsa_key()))
@@ -269,6 +270,7 @@ def their(member: MemberCredentials, name: str = "first", **changes: Any) -> str
     return token(header, claims | {"email": "ana@x", "groups": [["a"]]} | changes, rsa_key(name))
 
 
+@pytest.mark.medium
 async def test_an_outside_issuers_token_maps_to_its_claimed_user(tmp_path: Path) -> None:
     """An outside issuer's token authenticates the user in its claim; other issuers' tokens fail."""
     member = outside(tmp_path, "first", oidc_user_claim="email", oidc_user_prefix="oidc:")
@@ -286,6 +288,7 @@ async def test_an_outside_issuers_token_maps_to_its_claimed_user(tmp_path: Path)
     assert member.refuses(their(member, "second"))
 
 
+@pytest.mark.medium
 async def test_an_outside_issuer_cannot_authenticate_root(tmp_path: Path) -> None:
     """An outside issuer can't say who is root, nor pass its tokens off as the members' own."""
     member = outside(tmp_path, "first")
@@ -306,6 +309,7 @@ async def test_an_outside_issuer_cannot_authenticate_root(tmp_path: Path) -> Non
     assert member.refuses(token({"alg": "RS256", "kid": public["kid"]}, claims, rsa_key("first")))
 
 
+@pytest.mark.medium
 async def test_rotated_keys_of_an_issuer_are_followed(tmp_path: Path) -> None:
     """Keys that the issuer has withdrawn no longer verify tokens; new ones do."""
     member = outside(tmp_path, "first")
@@ -321,6 +325,7 @@ async def test_rotated_keys_of_an_issuer_are_followed(tmp_path: Path) -> None:
     assert member.user(their(member, "second")) == "7"
 
 
+@pytest.mark.medium
 async def test_an_unknown_key_id_triggers_a_rate_limited_reload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -359,6 +364,7 @@ async def test_an_unknown_key_id_triggers_a_rate_limited_reload(
     assert reloader(member).running is not None
 
 
+@pytest.mark.medium
 async def test_an_unknown_key_id_during_a_reload_reloads_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -385,6 +391,7 @@ async def test_an_unknown_key_id_during_a_reload_reloads_again(
     assert member.user(text) == "7"
 
 
+@pytest.mark.medium
 async def test_keys_are_fetched_off_the_hot_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

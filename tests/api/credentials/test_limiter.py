@@ -65,6 +65,7 @@ def test_successful_logins_are_never_throttled() -> None:
         limiter.succeeded(limiter.admit("ana", "10.0.0.1"))
 
 
+@pytest.mark.medium
 def test_one_address_cannot_lock_a_user_out() -> None:
     """An hour of nonstop guessing from one address uses up none of the user's attempts
     elsewhere."""
@@ -110,6 +111,7 @@ def test_a_throttled_attempt_does_not_charge_the_address() -> None:
     limiter.admit("ben", "10.0.0.1")
 
 
+@pytest.mark.medium
 def test_known_addresses_are_bounded() -> None:
     """The oldest of the addresses from which users have logged in are evicted."""
     limiter = LoginLimiter(Clock())

@@ -22,6 +22,7 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
         yield made
 
 
+@pytest.mark.medium
 async def test_the_document_lists_domains_before_operator_groups(member: Running) -> None:
     """Domains are listed before the groups for operators, and none is missing."""
     described = (await member.request("GET", "/openapi.json")).json

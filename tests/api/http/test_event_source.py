@@ -12,7 +12,7 @@ import pytest_asyncio
 from coordinator.domains import apis
 from tests.support.member import Running, running
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

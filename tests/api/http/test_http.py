@@ -264,6 +264,7 @@ async def test_path_traversal_is_rejected(member: Running, target: str) -> None:
 # ---------------------------------------------------------------- the documentation
 
 
+@pytest.mark.medium
 async def test_every_operation_has_a_route(member: Running) -> None:
     """Every operation that the member serves is a documented route, except connection control."""
     described = (await member.request("GET", "/openapi.json")).json
@@ -277,6 +278,7 @@ async def test_every_operation_has_a_route(member: Running) -> None:
     assert {tag for tag in known if tag.split(".")[0] in core} == tags
 
 
+@pytest.mark.medium
 async def test_the_openapi_document_is_complete(member: Running) -> None:
     """Every route has a tag, a summary, responses and errors; every reference resolves."""
     described = (await member.request("GET", "/openapi.json")).json

@@ -58,6 +58,7 @@ def described(router: LazyRouter) -> list[str | None]:
     return [endpoint.route.operation_id for endpoint in endpoints if endpoint.is_described]
 
 
+@pytest.mark.medium
 async def test_a_request_registers_only_its_own_route(member: Running, router: LazyRouter) -> None:
     """A request registers its route; a wrong method or a nearly matching path does not."""
     refused = await member.request("DELETE", "/v1/lazy/a")
@@ -71,6 +72,7 @@ async def test_a_request_registers_only_its_own_route(member: Running, router: L
     assert described(router) == ["lazy_get", "lazy_part"]
 
 
+@pytest.mark.medium
 async def test_building_the_openapi_document_blocks_no_request(
     member: Running, router: LazyRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -46,6 +46,7 @@ async def ask(member: Running, method: str, target: str, body: Any = b"") -> Any
     return answer.json
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("name", WORDS)
 async def test_names_that_contain_route_words_work(member: Running, name: str) -> None:
     """Names that contain a word of a route are created, read and removed over HTTP, with slashes
@@ -119,6 +120,7 @@ async def test_an_unknown_parameter_is_rejected_with_a_suggestion(
         assert answer.error["details"]["field"] in target
 
 
+@pytest.mark.medium
 async def test_every_route_rejects_unknown_parameters(member: Running) -> None:
     """No documented route ignores an unknown parameter, except those that begin with _."""
     document = (await member.request("GET", "/openapi.json")).json

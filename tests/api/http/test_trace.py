@@ -104,6 +104,7 @@ async def test_a_traced_request_is_a_span(member: Running, monkeypatch: pytest.M
     assert span.name == "GET /v1/kv/{key}"
 
 
+@pytest.mark.medium
 def test_the_log_can_be_json(tmp_path: Path) -> None:
     """With --log-format json every line of the log is a JSON object, tracebacks included."""
     formatter = JsonFormatter()

@@ -103,6 +103,7 @@ async def hang_up_in_flight(member: Running, kind: type, target: str, body: Any)
     await until(lambda: not member.serving.http_streams)
 
 
+@pytest.mark.medium
 @KINDS
 async def test_success_means_granted(member: Running, domain, verb, fields) -> None:
     """Every other end of a ticket is an error, and a hang-up leaves the queue."""
@@ -153,6 +154,7 @@ async def test_a_named_ticket_survives_a_broken_connection(member: Running) -> N
     assert (await contest.ask(ticket="mine")).json == (await second).json
 
 
+@pytest.mark.medium
 async def test_limits_and_shutdown_leave_no_ticket(tmp_path: Path) -> None:
     """A wait above the limit never queues, and a stopping member withdraws the others."""
     limits = few(http_streams=1, http_streams_reserve=0)
@@ -188,6 +190,7 @@ async def test_waits_across_a_change_of_leader(tmp_path: Path) -> None:
         await plain.until_waiting(0)
 
 
+@pytest.mark.medium
 async def test_the_least_privileged_user(tmp_path: Path) -> None:
     """Waiting, hanging up and heartbeats need no further permission; losing it ends the wait."""
     async with guarded(tmp_path, domains=apis()) as auth_server:
@@ -218,6 +221,7 @@ async def test_the_least_privileged_user(tmp_path: Path) -> None:
         await contest.until_waiting(0)  # Cancelling an own ticket needs no permission.
 
 
+@pytest.mark.medium
 async def test_a_service_does_not_end_its_maintenance(tmp_path: Path) -> None:
     """With its session its status is recorded beside the operator's; without, it is refused."""
     async with guarded(tmp_path, domains=apis()) as auth_server:

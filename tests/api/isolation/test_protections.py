@@ -311,6 +311,7 @@ async def test_hidden_messages_do_not_stop_a_holding_group(member: Running) -> N
     assert len((await ask(member, ROOT, again)).deliveries) == 2
 
 
+@pytest.mark.medium
 async def test_a_drop_checks_a_bounded_number_of_hidden_letters(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -326,6 +327,7 @@ async def test_a_drop_checks_a_bounded_number_of_hidden_letters(
     assert decode.call_count <= checked + 1
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("past", ["dormant", "removed"])
 async def test_a_drop_reaches_own_letters_after_any_change_of_patterns(
     member: Running, past: str
@@ -345,6 +347,7 @@ async def test_a_drop_reaches_own_letters_after_any_change_of_patterns(
     assert astuple(await ask(member, past, DeadLetterDrop(*group)))[1:] == (3, 0)
 
 
+@pytest.mark.medium
 async def test_letters_of_a_dormant_pattern_leave_the_others_their_room(member: Running) -> None:
     """A new letter would otherwise displace one of them."""
     group = "roomy", "workers"

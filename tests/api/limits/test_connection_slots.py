@@ -128,6 +128,7 @@ def test_unauthenticated_connections_in_roots_slots_are_evicted() -> None:
     assert (slots.connections, slots.refused) == (3, 2)
 
 
+@pytest.mark.medium
 @given(
     st.lists(st.tuples(st.integers(0, 2), st.integers(0, 9), st.sampled_from("alr")), max_size=60)
 )
@@ -201,6 +202,7 @@ async def test_few_rejected_connections_linger_to_read_the_error(tmp_path: Path)
             assert (await late.answer("GET")).status == 429
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("from_afar")
 async def test_root_is_served_over_http_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, HTTP serves root and the open routes, but not other users."""
@@ -219,6 +221,7 @@ async def test_root_is_served_over_http_at_the_cap(tmp_path: Path) -> None:
             ).status == status
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("from_afar")
 async def test_root_logs_in_on_a_websocket_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, root logs in on a WebSocket; other users are rejected."""
@@ -234,6 +237,7 @@ async def test_root_logs_in_on_a_websocket_at_the_cap(tmp_path: Path) -> None:
                 await nobody.greet()
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("from_afar")
 async def test_root_is_served_over_grpc_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, root can log in and is served over gRPC; other users are not."""
@@ -253,6 +257,7 @@ async def ranged(grpc: Any, token: str) -> None:
     await grpc.call("/etcdserverpb.KV/Range", ("token", token), key=b"app/a")
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("from_afar")
 async def test_silent_connections_do_not_keep_root_out(tmp_path: Path) -> None:
     """Root connects at once, however many silent connections there are."""
@@ -264,6 +269,7 @@ async def test_silent_connections_do_not_keep_root_out(tmp_path: Path) -> None:
             assert (await auth_server.request("GET", "/v1/users")).status == 200
 
 
+@pytest.mark.medium
 async def test_a_users_connections_count_across_protocols(tmp_path: Path) -> None:
     """A user's HTTP and gRPC connections count like its WebSockets."""
     async with guarded(tmp_path, limits=few(connections_per_user=2)) as auth_server:

@@ -14,6 +14,8 @@ from tests.server.etcd.client import connected
 from tests.support.member import few, running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 VALUE_BYTES = 100_000
 TOGETHER_BYTES = 300_000
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from coordinator.api.limits.large_changes import LargeChangeBudget
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator_sdk.errors import Exhausted
@@ -47,6 +49,7 @@ def test_the_oldest_request_of_the_largest_address_is_evicted() -> None:
     assert (partial_requests.held_bytes, partial_requests.dropped) == (0, 2)
 
 
+@pytest.mark.medium
 async def test_unfinished_bodies_are_evicted_with_429(tmp_path: Path) -> None:
     """The oldest unfinished body is rejected with 429, while complete requests are served."""
     async with running(tmp_path, limits=few(unfinished_bytes=300_000)) as member:

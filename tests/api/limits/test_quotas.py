@@ -22,6 +22,8 @@ from tests.support.member import few
 from tests.support.users import KEYS, PASSWORD, Guarded, guarded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 WATCH = Watch(b"app/a")
 LEFT, RIGHT = Caller("left", "192.0.2.1:1"), Caller("right", "192.0.2.1:2")
 

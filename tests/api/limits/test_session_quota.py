@@ -20,6 +20,8 @@ from tests.support.member import few
 from tests.support.raw_clients import Socket
 from tests.support.users import KEYS, PASSWORD, Guarded, guarded
 
+pytestmark = pytest.mark.medium
+
 ACTIONS = ("session:open", "lock:acquire", "service:register")
 RIGHTS = [KEYS, *({"domain": {"action": action, "name": "*"}} for action in ACTIONS)]
 GRANT = LeaseGrant(60_000)

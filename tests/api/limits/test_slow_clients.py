@@ -11,6 +11,8 @@ from coordinator_sdk.protocol.kv import Range
 from tests.support.member import few, running
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 VALUE = b"x" * 1_000_000
 OUTPUT_BYTES = 3_000_000
 

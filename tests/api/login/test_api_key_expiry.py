@@ -16,6 +16,8 @@ from tests.support.member import running
 from tests.support.users import guarded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 CREATED_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000
 YEAR_MS = 365 * 24 * HOUR_MS

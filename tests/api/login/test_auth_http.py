@@ -118,6 +118,7 @@ async def test_blame_names_the_author_of_a_change(member: Running) -> None:
     assert line["clock_ms"] > 0
 
 
+@pytest.mark.medium
 async def test_enabling_authentication_ends_anonymous_streams(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:

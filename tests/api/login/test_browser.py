@@ -136,6 +136,7 @@ async def test_the_cookie_authenticates_a_same_origin_websocket(auth_server: Gua
     assert refused.value.response.status_code == 403
 
 
+@pytest.mark.medium
 async def test_an_allowed_origin_may_use_tokens_but_not_the_cookie(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
@@ -179,6 +180,7 @@ async def test_a_hostile_name_is_returned_as_json_never_as_html(auth_server: Gua
         assert answer.headers["x-content-type-options"] == "nosniff"
 
 
+@pytest.mark.medium
 async def test_an_origin_behind_a_tls_proxy_must_be_allowed(
     auth_server: Guarded, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -54,6 +54,7 @@ class Client:
         )
 
 
+@pytest.mark.medium
 async def test_a_client_certificate_authenticates_a_user(tmp_path: Path) -> None:
     """A certificate's name is the user over HTTP and the WebSocket; a token takes precedence."""
     authority = Authority(tmp_path)

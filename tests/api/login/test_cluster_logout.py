@@ -23,6 +23,8 @@ from tests.support.cluster import NAMES, guard, together
 from tests.support.users import COST, KEYS, Guarded, guarded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 HOUR_MS = 3_600_000
 
 

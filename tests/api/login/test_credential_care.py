@@ -42,7 +42,7 @@ from tests.support.member import running
 from tests.support.users import COST, PASSWORD, Guarded, guarded
 from tests.support.waiting import PATIENCE_SECONDS, until
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 BACKUP = "/v1/maintenance/snapshot"
 CHANGE = {"password": "new", "current_password": PASSWORD}

@@ -150,6 +150,7 @@ def test_the_token_reaches_no_other_server(
     assert (east.received, west.received) == (["Bearer planted"], [])
 
 
+@pytest.mark.medium
 async def test_an_issuer_that_hangs_delays_no_other(
     tmp_path: Path, east: Issuer, west: Issuer
 ) -> None:

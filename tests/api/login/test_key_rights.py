@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.users import KEYS, Guarded, guarded
 
 _ADMIN = {"domain": {"action": "auth:admin"}}
@@ -15,6 +17,7 @@ async def _key(made: Guarded, user: str, role: str = "") -> tuple[str, str]:
     return answer.json["key"], answer.json["secret"]
 
 
+@pytest.mark.medium
 async def test_permissions_for_revoking_an_api_key(tmp_path: Path) -> None:
     """A limited key may revoke itself but no other key of its user; a user administrator may revoke
     all keys except root's."""

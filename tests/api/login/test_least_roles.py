@@ -22,7 +22,7 @@ from coordinator_sdk import ApiKey, Client, NotFound, Password, PermissionDenied
 from tests.support.reference_pages import page_name
 from tests.support.users import PASSWORD, guarded
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 REFERENCE = Path(__file__).parents[3] / "docs" / "reference"
 TABLE = re.compile(r"^\| Task \| Required .*\n((?:\|.*\n)+)", re.MULTILINE)

@@ -257,6 +257,7 @@ async def test_a_guessable_api_key_secret_is_rejected(auth_server: Guarded, secr
 # ---------------------------------------------------------------- the first run
 
 
+@pytest.mark.medium
 async def test_auth_init_works_once(tmp_path_factory: pytest.TempPathFactory) -> None:
     """`auth.init` creates root and enables authentication in one step, and can't be repeated."""
     async with guarded(tmp_path_factory.mktemp("first")) as made:
@@ -272,6 +273,7 @@ async def test_auth_init_works_once(tmp_path_factory: pytest.TempPathFactory) ->
         assert (who["user"], who["enabled"]) == ("", False)
 
 
+@pytest.mark.medium
 async def test_reenabling_authentication_keeps_users_and_tokens(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
@@ -288,6 +290,7 @@ async def test_reenabling_authentication_keeps_users_and_tokens(
 # ---------------------------------------------------------------- too often, and from elsewhere
 
 
+@pytest.mark.medium
 async def test_failed_logins_are_throttled_by_address(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
@@ -316,6 +319,7 @@ async def test_failed_logins_are_throttled_by_address(
         assert f'coordinator_logins_total{{result="too many failures"}} {waiting}' in answer
 
 
+@pytest.mark.medium
 async def test_an_outside_issuers_user_has_its_local_roles(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:

@@ -18,6 +18,8 @@ from tests.api.credentials import keys
 from tests.support.raw_clients import Answer
 from tests.support.users import KEYS, Guarded, guarded
 
+pytestmark = pytest.mark.medium
+
 _PAGE = ("x-coordinator-csrf", "1")
 
 

@@ -21,7 +21,7 @@ from tests.api.credentials.keys import private_pem, rsa_key, token
 from tests.server.etcd.client import connected
 from tests.support.users import KEYS, Guarded, guarded
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 GROUPS = [f"{number:08x}-0000-4000-8000-000000000000" for number in range(200)]
 

@@ -77,6 +77,7 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 WHOLE = [kind for kind in REQUESTS if str(kind.__struct_config__.tag) not in ANYBODY]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", WHOLE, ids=lambda kind: kind.__struct_config__.tag)
 async def test_every_operation_requires_authorization(member: Running, kind: type[Any]) -> None:
     """An anonymous caller is unauthenticated, a user without rights is denied; neither error has
@@ -101,6 +102,7 @@ async def test_anonymous_callers_may_use_the_open_operations(member: Running) ->
     assert (found.user, found.roles) == ("nothing", ["nothing"])
 
 
+@pytest.mark.medium
 async def test_anonymous_http_requests_get_401(member: Running) -> None:
     """Routes, including streams and the backup, return 401 to anonymous callers."""
     for method, target in (

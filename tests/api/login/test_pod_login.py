@@ -26,7 +26,7 @@ from tests.support.issuer import ORDERS, Issuer, issuers_file, issuing, project
 from tests.support.users import COST, Guarded
 from tests.support.waiting import poll, until
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 SHOP = "system:serviceaccount:shop:*"
 LEASES_MAX = 3

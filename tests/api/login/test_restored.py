@@ -22,6 +22,8 @@ from tests.support.member import few, running
 from tests.support.users import COST, KEYS, PASSWORD, Guarded, guarded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.parametrize("signed_by", ["the cluster", "a key of the settings"])
 async def test_a_restore_invalidates_tokens(tmp_path: Path, signed_by: str) -> None:

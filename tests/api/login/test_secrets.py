@@ -95,6 +95,7 @@ def quiet_database() -> Iterator[None]:
     root.setLevel(level)
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("quiet_database")
 async def test_planted_secrets_do_not_leak(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
@@ -125,6 +126,7 @@ async def test_planted_secrets_do_not_leak(
     assert digest in files
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("quiet_database")
 async def test_the_signing_key_does_not_leak(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
@@ -147,6 +149,7 @@ async def test_the_signing_key_does_not_leak(
         assert text.encode() not in files
 
 
+@pytest.mark.medium
 async def test_data_files_are_private(tmp_path: Path) -> None:
     """Only the owner can access the data directory: files are 0600, folders 0700."""
     folder = tmp_path / "data"
@@ -192,6 +195,7 @@ def test_secret_settings_are_redacted() -> None:
         assert setting_fields()[flag].metadata["is_secret"], flag
 
 
+@pytest.mark.medium
 async def test_no_password_stays_in_memory(tmp_path: Path) -> None:
     """After a user is created and has logged in, no string in this process is its password."""
     password = "".join(("planted-", "in-memory-", "4d2a"))

@@ -18,7 +18,7 @@ from tests.support.certificates import Authority
 from tests.support.member import running
 from tests.support.raw_clients import Raw, Socket
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio]
 
 
 async def get_health(port: int, context: ssl.SSLContext) -> int:

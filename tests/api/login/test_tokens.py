@@ -23,6 +23,8 @@ from tests.support.raw_clients import Socket
 from tests.support.users import KEYS, PASSWORD, Guarded, guarded, later
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 HOUR_MS = 3_602_000
 
 

@@ -35,7 +35,7 @@ from tests.support.open_operations import ANYBODY
 from tests.support.requests import body_of
 from tests.support.users import Guarded, guarded
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 FOR_EVERY_USER = {("GET", "/v1/auth/status"), ("POST", "/v1/kv/txn"), ("POST", "/v1/auth/renew")}
 """Routes that any user may use; an empty transaction touches nothing, a cookie is one's own."""

@@ -30,6 +30,7 @@ async def member(tmp_path: Path) -> AsyncIterator[Monitored]:
         yield started
 
 
+@pytest.mark.medium
 async def test_quotas_that_are_nearly_used(member: Monitored) -> None:
     """Namespaces and key prefixes are reported above the threshold, until the quota is raised."""
     await member.call(QuotaPut("team", max_objects=10))
@@ -67,6 +68,7 @@ def test_one_kind_does_not_crowd_out_others() -> None:
     assert (len(kinds), kinds[0], kinds[-1]) == (FINDINGS_MAX, "down", "rare")
 
 
+@pytest.mark.medium
 async def test_users_see_only_what_they_may_read(member: Monitored) -> None:
     """A consumer group is authorized by its topics, past and present, and never by its name."""
     session = await member.session()

@@ -31,6 +31,8 @@ from coordinator_sdk.protocol.services import Probe, ServiceDiscover, ServiceReg
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish, TopicRead
 
+pytestmark = pytest.mark.medium
+
 NS = "default"
 DAY_MS = 86_400_000
 

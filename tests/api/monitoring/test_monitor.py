@@ -100,6 +100,7 @@ async def test_a_subscriber_that_never_reads_is_reported(server: EmbeddedCoordin
             assert not any("reader" in name for name in names)
 
 
+@pytest.mark.medium
 async def test_a_full_disk_is_reported_during_and_after(server: EmbeddedCoordinator) -> None:
     """The member reports a full disk while it lasts, and keeps a record of it afterwards."""
     async with Client(server.url) as client:
@@ -111,6 +112,7 @@ async def test_a_full_disk_is_reported_during_and_after(server: EmbeddedCoordina
         await event(client, "no_space_over", (await client.cluster.status()).name)
 
 
+@pytest.mark.medium
 async def test_a_manually_raised_alarm_is_reported(server: EmbeddedCoordinator) -> None:
     """When an alarm blocks writes although space is left, the finding says how to clear it."""
     async with Client(server.url) as client, httpx.AsyncClient(base_url=server.url) as etcd:

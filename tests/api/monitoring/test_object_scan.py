@@ -20,6 +20,7 @@ from tests.support.steps import steps_of
 NAME = "n00000"
 
 
+@pytest.mark.medium
 async def test_a_step_costs_the_same_however_much_fails(tmp_path: Path) -> None:
     """That holds for many stalled groups, and for one service with many critical instances."""
     async with monitored(tmp_path) as member:

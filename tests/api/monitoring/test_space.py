@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from coordinator.api.monitoring import space
 from coordinator.domains import apis
 from coordinator_sdk.protocol.kv import Put
@@ -17,6 +19,7 @@ from tests.support.waiting import poll
 QUOTA = 1 << 20
 
 
+@pytest.mark.medium
 async def test_the_finding_and_the_metrics_name_the_largest_parts(tmp_path: Path):
     """That includes what no namespace counts."""
     async with running(tmp_path, domains=apis(), quota_backend_bytes=QUOTA) as member:

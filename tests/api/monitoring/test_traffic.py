@@ -15,6 +15,7 @@ from coordinator_sdk.errors import Exhausted, LeaseNotFound
 from coordinator_sdk.testing import embedded
 
 
+@pytest.mark.medium
 async def test_writes_are_timed_and_server_errors_counted() -> None:
     """Batched and single writes are timed; a rejected write is an error, a missing lease is not."""
     with embedded() as server:

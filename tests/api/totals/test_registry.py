@@ -16,7 +16,7 @@ from tests.deploy.programs import program
 from tests.support.member import Running, running
 from tools.metrics_page import PAGE, with_tables
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

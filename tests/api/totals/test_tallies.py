@@ -27,6 +27,8 @@ from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
 from tests.api.people import caller
 from tests.support.member import running
 
+pytestmark = pytest.mark.medium
+
 NS = "default"
 
 

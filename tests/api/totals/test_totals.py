@@ -172,6 +172,7 @@ async def test_the_list_of_the_largest_has_a_size_limit(member: Running, count: 
     assert (refused.status, refused.error["details"]["field"]) == (400, "count")
 
 
+@pytest.mark.medium
 async def test_existing_records_are_counted(tmp_path: Path) -> None:
     """A member that is restarted, or first scraped late, counts what was stored before."""
     async with running(tmp_path, domains=apis()) as member:
@@ -194,6 +195,7 @@ async def test_existing_records_are_counted(tmp_path: Path) -> None:
         assert {name: now[name] for name in wanted} == wanted
 
 
+@pytest.mark.medium
 async def test_scrape_cost_does_not_grow_with_the_store(member: Running) -> None:
     """A scrape makes as many calls with a thousand instances as with a few."""
     session = (await do(member, SessionOpen(3_600_000))).session

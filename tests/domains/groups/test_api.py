@@ -82,6 +82,7 @@ async def test_each_member_is_notified_once_per_change(small):
     assert {state.members for state in states} == {count + 1}
 
 
+@pytest.mark.medium
 async def test_notifications_for_a_thousand_joins_grow_linearly(
     small, monkeypatch: pytest.MonkeyPatch
 ):

@@ -109,6 +109,7 @@ async def test_a_removed_member_is_cancelled(client: Client) -> None:
         await client.groups.remove("out", places[0].ticket, "too slow")
 
 
+@pytest.mark.medium
 async def test_the_last_barrier_passes_though_others_leave_at_once(client: Client) -> None:
     """A member that learns late that all had arrived passes, and gets no generation change
     instead."""

@@ -339,6 +339,7 @@ def test_a_lost_member_leaves_its_lock_queues() -> None:
     assert ranks(machine, 2) == [0]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("size", [0, 1, 3])
 def test_ranks_stay_contiguous_under_random_membership_changes(size: int) -> None:
     """Joining, leaving, dying, with hooks that run late: ranks run from 0, each is that of one

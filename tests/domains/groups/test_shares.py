@@ -172,6 +172,7 @@ def test_the_sync_client_supports_shares(server: CoordinatorProcess) -> None:
         parts[0].check()
 
 
+@pytest.mark.medium
 def test_an_interrupted_iteration_loses_no_part(server: CoordinatorProcess) -> None:
     """A set of parts that an interrupted thread missed is returned next; until then it holds the
     previous one."""

@@ -99,6 +99,7 @@ async def test_a_reset_does_not_hide_the_opening_from_waiters(client: Client) ->
     await waiting
 
 
+@pytest.mark.medium
 @pytest.mark.process
 def test_coordctl_and_the_sync_client_support_latches(server: CoordinatorProcess) -> None:
     """`coordctl` arrives, waits, shows and resets; the sync client sees the same."""

@@ -12,6 +12,7 @@ from coordinator_sdk.testing import CoordinatorProcess
 pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
 
 
+@pytest.mark.medium
 async def test_a_timeout_of_zero_tries_once(server: CoordinatorProcess) -> None:
     """An open latch, a complete group and its barrier pass; incomplete ones fail."""
     async with Client(server.url) as client:

@@ -84,6 +84,7 @@ async def test_clients_use_every_unit_exactly_once(
         await until_waiting(client, "shared", 0)
 
 
+@pytest.mark.medium
 async def test_many_calls_make_few_log_entries(client: Client) -> None:
     """A process requests units in batches, not for each call."""
     budget = client.limits.rate("busy", 1_000_000)
@@ -122,6 +123,7 @@ async def test_common_mistakes_get_actionable_errors(client: Client) -> None:
         budget(print)  # type: ignore[arg-type]
 
 
+@pytest.mark.medium
 async def test_an_operators_rate_overrides_that_of_programs(client: Client) -> None:
     """After the rate is changed, programs that name another one continue, within the new burst."""
     budget = client.limits.rate("resized", 100, per=DAY)
@@ -140,6 +142,7 @@ async def test_an_operators_rate_overrides_that_of_programs(client: Client) -> N
     assert [(info.rate, info.per_ms) for info in await client.limits.list("res")] == [(5, 1)]
 
 
+@pytest.mark.medium
 async def test_a_raised_limit_grants_more_than_the_declared_burst(client: Client) -> None:
     """The burst in force decides, and a request above it fails no other."""
     budget = client.limits.rate("raised", 30, per=DAY)
@@ -263,6 +266,7 @@ async def test_a_body_may_outlive_its_client(server: CoordinatorProcess) -> None
     await used.__aexit__()
 
 
+@pytest.mark.medium
 def test_the_sync_client_and_coordctl_support_rate_limits(server: CoordinatorProcess) -> None:
     """The sync client has the same methods, and `coordctl` uses the same limits."""
     ctl = Ctl(f"127.0.0.1:{server.port}")

@@ -25,6 +25,8 @@ from coordinator_sdk.protocol.limits import LimitCharge
 from coordinator_sdk.protocol.tickets import QUEUED
 from tests.domains.small_node import SmallLeader
 
+pytestmark = pytest.mark.medium
+
 SECONDS = 20
 LATENCY = 0.003
 """Seconds that a message takes in each direction."""

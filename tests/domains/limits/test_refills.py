@@ -75,6 +75,7 @@ def test_a_lost_refill_is_proposed_again(leader: Leader):
     assert leader.is_served(2)
 
 
+@pytest.mark.medium
 def test_every_limit_is_refilled_in_turn(leader: Leader):
     """However many limits are short of units, the leader refills each."""
     count = LIMITS_PER_TICK + 1

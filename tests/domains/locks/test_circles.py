@@ -13,7 +13,7 @@ from coordinator_sdk.locks import Locks
 from coordinator_sdk.protocol.tickets import Awaited
 from coordinator_sdk.testing import CoordinatorProcess
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(60)]
 
 
 async def somebody_waits(grants: Locks | Elections, name: str) -> None:

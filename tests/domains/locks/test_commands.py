@@ -262,4 +262,4 @@ def test_locks_are_isolated_by_name_and_namespace(machine):
 
 
 Queue.TestCase.settings = settings(max_examples=60, stateful_step_count=40)
-TestQueue = Queue.TestCase
+TestQueue = pytest.mark.medium(Queue.TestCase)

@@ -220,4 +220,4 @@ class HandedOver(Queue):
 
 
 HandedOver.TestCase.settings = settings(max_examples=30, stateful_step_count=30)
-TestHandedOver = HandedOver.TestCase
+TestHandedOver = pytest.mark.medium(HandedOver.TestCase)

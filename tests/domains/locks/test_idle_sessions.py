@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.sessions import IDLE_SESSIONS_MAX
+
+pytestmark = pytest.mark.medium
 
 
 async def test_only_unused_sessions_are_closed(client: Client) -> None:

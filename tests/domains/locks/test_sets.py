@@ -504,4 +504,4 @@ class Queues(RuleBasedStateMachine):
 
 
 Queues.TestCase.settings = settings(max_examples=60, stateful_step_count=40)
-TestQueues = Queues.TestCase
+TestQueues = pytest.mark.medium(Queues.TestCase)

@@ -164,6 +164,7 @@ def test_only_a_caught_up_leader_proposes_runs(leader: Leader):
     assert leader.proposed == before
 
 
+@pytest.mark.medium
 def test_an_unknown_zone_stops_only_its_schedule(leader: Leader, caplog: pytest.LogCaptureFixture):
     """Zones that another member accepted but this one does not know affect no other schedule,
     however many there are; each is reported once."""

@@ -17,6 +17,8 @@ from coordinator_sdk.protocol.schedules import (
 )
 from tests.support.monitored import NS, Monitored, monitored
 
+pytestmark = pytest.mark.medium
+
 KINDS = "schedule_failing", "schedule_missed", "schedule_skipped"
 
 

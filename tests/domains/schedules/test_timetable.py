@@ -53,6 +53,7 @@ def test_a_wildcard_hour_follows_elapsed_time_across_dst():
             at_ms = timetable.after(at_ms)
 
 
+@pytest.mark.medium
 @given(
     st.sampled_from(
         ["* * * * *", "*/7 * * * *", "30 2 * * *", "0 3 * * 1", "0 0 1 * *", "90s", "1h", "3d"]
@@ -109,6 +110,7 @@ def test_the_rules_of_the_manual(every: str, times: list[str]):
     assert planned(every, "UTC", "2026-05-26", 2) == times
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "zone", ["UTC", BERLIN, "America/Santiago", "America/Nuuk", "Australia/Lord_Howe"]
 )
@@ -162,6 +164,7 @@ def test_an_invalid_plan_is_rejected(every: str, zone: str, words: str):
         Timetable(every, zone)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("zone", "day"),
     [

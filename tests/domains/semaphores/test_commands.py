@@ -439,7 +439,7 @@ class Sharing(RuleBasedStateMachine):
             self.machine.check_guard(guard)
 
 
-TestSharing = Sharing.TestCase
+TestSharing = pytest.mark.medium(Sharing.TestCase)
 TestSharing.settings = settings(max_examples=50, stateful_step_count=40)
 
 

@@ -19,6 +19,8 @@ from coordinator_sdk import Client, ClientClosed, InvalidRequest, sync
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.domains.services.greeters import Greeters
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture
 def threads(server: CoordinatorProcess) -> Iterator[sync.Client]:

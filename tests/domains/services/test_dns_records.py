@@ -162,6 +162,7 @@ KEYS = sorted(
 ]
 
 
+@pytest.mark.medium
 @given(start=st.sampled_from(KEYS), end=st.sampled_from([None, b"", *KEYS]))
 def test_a_range_lookup_misses_no_instance(start: bytes, end: bytes | None) -> None:
     """The instances scanned for a range include every one that has records in it."""

@@ -22,6 +22,8 @@ from coordinator_sdk.protocol.services import (
 from coordinator_sdk.protocol.sessions import SessionClose
 from tests.support.monitored import NS, Monitored, monitored
 
+pytestmark = pytest.mark.medium
+
 KINDS = "service_unavailable", "service_vanished", "instance_flapping"
 
 

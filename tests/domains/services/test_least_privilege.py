@@ -11,6 +11,7 @@ from coordinator_sdk import Client, Password, PermissionDenied
 from tests.support.users import PASSWORD, guarded
 
 
+@pytest.mark.medium
 async def test_a_process_learns_that_it_was_replaced(tmp_path: Path) -> None:
     """It may watch its own instance, but not the service."""
     async with guarded(tmp_path, domains=[API]) as cluster:

@@ -26,6 +26,7 @@ names = st.sampled_from(["a", "b", "c"])
 tag_filters = st.sampled_from(["a", "b", "c", "!a", "!b"])
 
 
+@pytest.mark.medium
 @given(
     instances=st.lists(
         st.builds(

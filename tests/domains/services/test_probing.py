@@ -151,6 +151,7 @@ async def test_an_invalid_probe_is_rejected(
     assert says in str(refused.value)
 
 
+@pytest.mark.medium
 async def test_nothing_is_probed_unless_an_operator_allows_it(
     tmp_path: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -180,6 +181,7 @@ async def test_an_older_member_is_not_asked_to_probe(
     assert await client.services.discover("older", statuses=["*"]) == []
 
 
+@pytest.mark.medium
 async def test_hanging_instances_do_not_block_other_probes(
     member: Running, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -104,6 +104,7 @@ async def test_a_permanent_instance_stays_until_it_is_removed(
     assert (await member.request("DELETE", "/v1/services/db/instances/main")).json["changed"]
 
 
+@pytest.mark.medium
 async def test_a_new_worker_of_a_drained_server_stays_drained(
     client: Client, other: Client
 ) -> None:

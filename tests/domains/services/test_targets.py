@@ -104,6 +104,7 @@ async def test_an_invalid_filter_is_an_error_not_an_empty_list(member: Running) 
         assert answer.error["details"]["field"] == field
 
 
+@pytest.mark.medium
 async def test_targets_are_served_without_a_leader(tmp_path: Path) -> None:
     """A member that is cut off returns the targets that it has."""
     async with together(tmp_path, apis()) as cluster:
@@ -117,6 +118,7 @@ async def test_targets_are_served_without_a_leader(tmp_path: Path) -> None:
         assert await found(member) == targets
 
 
+@pytest.mark.medium
 async def test_targets_need_the_right_to_read_services(tmp_path: Path) -> None:
     """With authentication on, a user gets the targets of the services that it may discover."""
     async with running(tmp_path, domains=apis(), password_cost=10) as member:

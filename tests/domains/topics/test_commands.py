@@ -419,4 +419,4 @@ class Topic(RuleBasedStateMachine):
 
 
 Topic.TestCase.settings = settings(max_examples=25, stateful_step_count=30)
-TestTopic = Topic.TestCase
+TestTopic = pytest.mark.medium(Topic.TestCase)

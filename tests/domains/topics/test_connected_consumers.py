@@ -21,6 +21,7 @@ from tests.support.member import running
 GROUP = "default", "billing"
 
 
+@pytest.mark.medium
 async def test_the_list_is_authorized_and_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

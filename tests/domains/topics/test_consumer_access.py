@@ -26,6 +26,7 @@ from tests.support.member import running
 GROUP = "default", "billing"
 
 
+@pytest.mark.medium
 async def test_a_consumer_reaches_only_the_patterns_that_it_may_read(tmp_path: Path) -> None:
     """It keeps working when another pattern joins, but can't take or list that one's messages."""
     async with running(tmp_path, domains=apis()) as member:

@@ -59,6 +59,7 @@ def billing() -> Billing:
 # ---------------------------------------------------------------- order
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(4))
 def test_delivery_follows_the_order_of_publishing(billing: Billing, seed: int) -> None:
     """This holds for a backlog in many topics, later publishes, a filter, and misleading hints."""
@@ -105,6 +106,7 @@ def test_a_take_reads_no_more_with_more_topics() -> None:
     assert reads(10) == reads(300) > 0
 
 
+@pytest.mark.medium
 def test_no_message_overtakes_one_behind_a_full_parking_queue(
     billing: Billing, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -203,6 +205,7 @@ def test_a_group_that_holds_misses_nothing_that_its_new_filter_rejects(
     assert billing.group.missed == 0
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("cause", ["deletion", "recreation", "retention"])
 def test_a_lost_message_is_reported_however_many_unwanted_ones_precede_it(
     billing: Billing, cause: str
@@ -312,6 +315,7 @@ def finish_deferred(billing: Billing) -> None:
     assert deferred.KIND not in billing.kinds()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("headers", [{}, {"kind": "x"}])
 def test_a_batch_for_many_groups_is_indexed_in_slices(
     billing: Billing, headers: dict[str, str]
@@ -330,6 +334,7 @@ def test_a_batch_for_many_groups_is_indexed_in_slices(
     assert billing.group.missed == 0
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("passed_by", ["rewind", "take"])
 def test_a_deferred_message_is_not_queued_for_a_group_that_has_passed_it(
     billing: Billing, passed_by: str
@@ -710,6 +715,7 @@ def test_overlapping_patterns_share_their_messages(billing: Billing) -> None:
     assert billing.drain(pattern="orders.>") == messages[3:]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("checks", [3, ABSENCES_MAX + 1])
 def test_an_abandoned_pattern_blocks_nothing_and_loses_nothing(
     billing: Billing, checks: int

@@ -22,6 +22,8 @@ from coordinator_sdk.protocol.consumers import (
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from tests.support.monitored import NS, Monitored, monitored
 
+pytestmark = pytest.mark.medium
+
 KINDS = "consumer_stalled", "backlog_growing", "dead_letters"
 GROUP = NS, "mailer"
 

@@ -130,6 +130,7 @@ def test_the_groups_furthest_behind_are_named() -> None:
     assert machine.tally.largest(2) == [(NS, "g0", 3), (NS, "g1", 2)]
 
 
+@pytest.mark.medium
 def test_a_change_recounts_only_the_affected_group() -> None:
     """With thousands of groups, recounting after a change costs as little as with one."""
     machine = Counted()

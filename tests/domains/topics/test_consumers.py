@@ -407,6 +407,7 @@ def test_restored_records_of_a_removed_group_are_deleted(machine: FakeMachine) -
     assert {systemkey.unpack(key)[2] for key in machine.timers} == {"age"}
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("low_waiting_limit")
 def test_a_blocked_topic_is_not_polled_repeatedly(machine: FakeMachine) -> None:
     """While too many messages are parked behind one, a take reports that there are no more."""
@@ -480,6 +481,7 @@ def test_a_dead_letter_outlives_its_topic(machine: FakeMachine) -> None:
     assert not [key for key in machine.keys if systemkey.unpack(key)[2] in set(KINDS) - {"cursor"}]
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("low_waiting_limit")
 def test_replayed_letters_keep_the_order(machine: FakeMachine) -> None:
     """They wait for the message before them, even if there are very many."""
@@ -493,6 +495,7 @@ def test_replayed_letters_keep_the_order(machine: FakeMachine) -> None:
     assert not take(machine, 3).token
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(20))
 def test_no_message_is_lost_or_held_by_two_members(seed: int) -> None:
     """Members join, stall and leave at random: each message is held by one, and is finally settled

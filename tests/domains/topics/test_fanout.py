@@ -303,6 +303,7 @@ def test_credit_is_counted_in_messages(bench):
     assert bench.gaps(subscription) == []
 
 
+@pytest.mark.medium
 def test_a_full_connection_buffers_nothing(bench):
     """While a connection is full nothing is sent to it; then it catches up from the messages."""
     subscription = bench.subscribe("a")
@@ -402,6 +403,7 @@ def test_lag_matches_a_full_scan_of_the_topics(bench):
     assert len(set(lags)) > 6
 
 
+@pytest.mark.medium
 def test_listing_live_subscriptions_reads_no_topic(bench, monkeypatch: pytest.MonkeyPatch):
     """However many topics there are, lagging subscriptions cost one scan per pattern, and live ones
     none."""
@@ -642,7 +644,7 @@ class Subscriptions(RuleBasedStateMachine):
         self.patch.undo()
 
 
-TestSubscriptions = Subscriptions.TestCase
+TestSubscriptions = pytest.mark.medium(Subscriptions.TestCase)
 TestSubscriptions.settings = settings(max_examples=60, stateful_step_count=40)
 
 

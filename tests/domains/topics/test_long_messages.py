@@ -61,6 +61,7 @@ def test_a_session_keeps_the_suspects_of_all_groups_apart() -> None:
     assert suspects.KIND not in billing.kinds()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(12))
 def test_the_order_holds_across_patterns(seed: int) -> None:
     rng, billing = random.Random(seed), Billing()

@@ -42,6 +42,7 @@ def test_wildcards_stand_for_tokens(pattern, topic, matching):
     assert model.matches(pattern, topic) is matching
 
 
+@pytest.mark.medium
 @given(topics=st.sets(topic_names, max_size=8), pattern=patterns)
 def test_the_range_of_a_pattern_misses_no_topic(topics, pattern):
     """Listing a pattern returns exactly the topics that match it."""

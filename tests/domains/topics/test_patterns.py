@@ -28,6 +28,7 @@ def test_a_misplaced_wildcard_is_explained(name: str) -> None:
         check_topic_name("topic", name, wildcards=False)
 
 
+@pytest.mark.medium
 @given(st.sets(pattern), st.sets(pattern), st.lists(topic))
 def test_the_index_agrees_with_matching_each_pattern(
     kept: set[str], gone: set[str], topics: list[str]

@@ -26,6 +26,8 @@ from coordinator_sdk.topics._message_stream import (
 )
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
 
+pytestmark = pytest.mark.medium
+
 NAMES = [f"{number:03}.{'x' * 240}" for number in range(120)]
 """More topics than a subscription sends positions for."""
 

@@ -28,7 +28,7 @@ from tests.domains.small_node import TestedConnection
 from tests.support.cluster import NAMES, Together, together
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 NS = "default"
 Clients = dict[str, TestedConnection]

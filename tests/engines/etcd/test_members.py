@@ -56,6 +56,7 @@ async def listening(greeting: bytes = b"") -> AsyncIterator[str]:
         yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
+@pytest.mark.medium
 async def test_unusable_members_are_skipped(member: Running) -> None:
     """Members that are down, silent or not etcd are skipped, whichever is tried first."""
     good = f"http://127.0.0.1:{member.port}"
@@ -114,6 +115,7 @@ async def test_a_slow_etcd_gets_longer_timeouts() -> None:
         assert await insist(log.end) == 0
 
 
+@pytest.mark.medium
 async def test_a_broken_connection_ends_following(member: Running) -> None:
     """A broken connection ends following, which resumes from the last position without a gap."""
     proxy = Proxy(f"http://127.0.0.1:{member.port}")

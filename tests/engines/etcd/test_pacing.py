@@ -18,6 +18,8 @@ from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import config
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 VALUE = bytes(500_000)
 
 

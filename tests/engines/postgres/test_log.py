@@ -20,7 +20,7 @@ from tests.engines.postgres.settings import settings
 from tests.engines.shared_core.batches import read
 from tools.postgres import LocalPostgres
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 
 async def test_concurrent_starts_create_one_log(make_log: MakeLog) -> None:

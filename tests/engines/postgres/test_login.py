@@ -14,7 +14,7 @@ from tests.engines.postgres.conftest import MakeLog
 from tests.engines.postgres.servers import administer, programs, reached
 from tools.postgres import LocalPostgres
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 
 async def test_passwords_are_read_as_libpq_reads_them(

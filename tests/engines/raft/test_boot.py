@@ -31,6 +31,8 @@ from tests.node.running import (
     value,
 )
 
+pytestmark = pytest.mark.medium
+
 
 class Crash(Exception):
     """The process ends here."""

@@ -19,6 +19,8 @@ from tests.node.running import copied
 from tests.replica.raw import order_of, raw_of
 from tests.support.stepped import SteppedMember, state_of
 
+pytestmark = pytest.mark.medium
+
 KINDS = ["disk", "memory"]
 
 

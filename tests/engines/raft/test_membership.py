@@ -400,6 +400,7 @@ async def test_a_member_announces_itself_once(tmp_path: Path):
     assert publication(settings, other, machine) is not None
 
 
+@pytest.mark.medium
 async def test_a_single_member_is_in_its_own_member_table(tmp_path: Path):
     """A member that runs alone is listed in its own table with its addresses."""
     async with running(tmp_path) as node:
@@ -409,6 +410,7 @@ async def test_a_single_member_is_in_its_own_member_table(tmp_path: Path):
         assert node.machine.conf_state.voters == (node.member_id,)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("change", "ending"),
     [

@@ -139,6 +139,7 @@ def test_a_large_turn_is_split_into_frames(monkeypatch: pytest.MonkeyPatch):
     assert not any(frame.placed for frame in frames[first:]), "whose an entry is comes first"
 
 
+@pytest.mark.medium
 def test_a_follower_far_behind_gets_frames_that_fit():
     """However far behind a follower is, one turn's messages for it fit into frames and into a
     link."""

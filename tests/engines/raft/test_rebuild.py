@@ -20,6 +20,8 @@ from tests.node.installing import LEADER, MemoryEnvironment, Target
 from tests.node.running import copied
 from tests.support.stepped import SteppedMember, state_of
 
+pytestmark = pytest.mark.medium
+
 KINDS = ["disk", "memory"]
 
 

@@ -15,6 +15,8 @@ from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import lose_state, running, value
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 async def fill(path: Path, system: MemorySystem, *, saves: bool) -> None:
     """Write some keys, with a snapshot in the midst of them if asked for."""

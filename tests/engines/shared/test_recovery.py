@@ -9,6 +9,8 @@ from tests.engines.shared.replicas import CuttableLog, get, put, replica
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 def dump(system):
     copied = MemorySystem()

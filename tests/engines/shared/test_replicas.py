@@ -18,6 +18,7 @@ from tests.node.running import value
 from tests.support.waiting import until
 
 
+@pytest.mark.medium
 async def test_all_replicas_accept_writes_and_agree(tmp_path: Path):
     """A write at one replica is readable at every other, and all have the same state."""
     system = MemorySystem()

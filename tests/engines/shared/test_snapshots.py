@@ -19,6 +19,8 @@ from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import running, value
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 KEYS = 30
 
 

@@ -108,6 +108,7 @@ async def test_a_retried_batch_is_appended_once(join: Join) -> None:
     assert [batch.name for batch in await read(log)] == ["a", "b"]
 
 
+@pytest.mark.medium
 async def test_batches_of_the_maximum_size_are_accepted(join: Join) -> None:
     """Batches of the maximum size are accepted, and a read returns a few at a time, at least
     one."""
@@ -154,6 +155,7 @@ async def test_a_read_returns_exactly_the_requested_range(join: Join) -> None:
     assert await read(log, 4, 4) == await read(log, 10, ALL) == []
 
 
+@pytest.mark.medium
 async def test_all_followers_see_the_same_log(join: Join) -> None:
     """Whenever they start, and while writers retry, all followers get the log as a read returns
     it."""
@@ -180,6 +182,7 @@ async def test_all_followers_see_the_same_log(join: Join) -> None:
 # ---------------------------------------------------------------- long logs
 
 
+@pytest.mark.medium
 async def test_window_and_trimming_hold_on_a_long_log(join: Join) -> None:
     """A batch is accepted while fewer than ``WINDOW`` were appended since its writer read the log.
     Trimmed batches are neither read, followed, nor appended again by a late retry; the rest stay,

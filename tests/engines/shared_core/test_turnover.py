@@ -55,6 +55,7 @@ def test_members_that_answer_no_hello_are_never_alive_and_soon_removed():
     assert (list(new.machine.members), new.machine.conf_state.voters) == ([9], (9,))
 
 
+@pytest.mark.medium
 def test_only_silence_on_a_working_log_counts_against_a_replica():
     cluster = published(2)
     on_duty = cluster.duty_replica
@@ -96,6 +97,7 @@ def test_a_short_outage_restarts_only_the_leases_that_it_endangers():
     assert short >= 19_000
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("format", [6, 7])
 def test_a_timer_fires_although_no_replica_lives_as_long(format):
     cluster = published(1, format=format)

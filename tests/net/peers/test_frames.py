@@ -18,6 +18,7 @@ from coordinator.net.peers.log_throttle import LogThrottle
 frames = st.lists(st.tuples(st.integers(0, 255), st.binary(max_size=300)), max_size=10)
 
 
+@pytest.mark.medium
 @given(frames, st.lists(st.integers(0, 3000)))
 def test_frames_decode_however_the_stream_is_split(
     sent: list[tuple[int, bytes]], cuts: list[int]
@@ -43,6 +44,7 @@ def test_a_frame_is_returned_with_its_last_byte() -> None:
     assert sum(map(len, got)) == 2
 
 
+@pytest.mark.medium
 @given(st.binary(min_size=1, max_size=50), st.data())
 def test_a_flipped_bit_is_detected(body: bytes, data: st.DataObject) -> None:
     """A flipped bit of kind, checksum or body never yields a frame."""

@@ -74,6 +74,7 @@ async def test_the_wrong_member_is_refused(machine: Machine) -> None:
     assert two.greeted == one.greeted == []
 
 
+@pytest.mark.medium
 async def test_another_format_is_refused(machine: Machine) -> None:
     """A hello of a newer format is refused with both formats named, and so is such an answer."""
     one, two = await machine.member(1), await machine.member(2)
@@ -108,6 +109,7 @@ async def test_unknown_hello_fields_are_ignored(machine: Machine) -> None:
     assert one.greeted == [HELLO]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("sent", "reason"),
     [
@@ -138,6 +140,7 @@ async def test_a_foreign_protocol_is_disconnected(
     assert one.events == []
 
 
+@pytest.mark.medium
 async def test_log_lines_about_foreign_clients_are_rate_limited(
     machine: Machine, caplog: pytest.LogCaptureFixture
 ) -> None:

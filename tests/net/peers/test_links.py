@@ -29,6 +29,7 @@ from tests.sdk.addresses import resolved, silent
 pytestmark = pytest.mark.asyncio
 
 
+@pytest.mark.medium
 async def test_frames_arrive_whole_and_in_order(machine: Machine) -> None:
     """Frames of all sizes up to the limit arrive unchanged and in the order of sending."""
     one, two = await machine.pair()
@@ -205,6 +206,7 @@ def at_least(member: RecordingPeer, times: int, *event: Any) -> bool:
     return member.count(*event) >= times
 
 
+@pytest.mark.medium
 async def test_a_cut_connection_does_not_report_process_died(machine: Machine) -> None:
     """When only connections are cut, the member is linked again without process_died."""
     one, two = await machine.member(1), await machine.member(2)

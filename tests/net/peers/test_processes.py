@@ -14,7 +14,7 @@ import pytest
 from tests.net.peers.member import Machine, RecordingPeer
 from tests.shape.source import ROOT
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.process]
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio, pytest.mark.process]
 
 
 @asynccontextmanager

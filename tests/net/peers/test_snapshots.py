@@ -72,6 +72,7 @@ async def proxied(
     return one, two, proxy
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("count", [0, 1, 16, 500])
 async def test_a_snapshot_arrives_whole(machine: Machine, count: int) -> None:
     """Head and chunks arrive unchanged and in order; sending ends after the sink has finished."""
@@ -113,6 +114,7 @@ async def test_a_slow_sink_slows_the_source(machine: Machine) -> None:
     await sending
 
 
+@pytest.mark.medium
 async def test_the_receiver_bounds_its_memory(machine: Machine) -> None:
     """A receiver with a full buffer stops reading, whatever the sender's limits are."""
     limits = replace(QUICK, snapshot_bytes_in_flight_max=1_000_000)
@@ -128,6 +130,7 @@ async def test_the_receiver_bounds_its_memory(machine: Machine) -> None:
     assert two.sinks[0].chunks == [chunk] * 30
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(5))
 async def test_an_interrupted_stream_resumes(machine: Machine, seed: int) -> None:
     """A stream whose connection is cut again and again still arrives whole, each chunk once."""
@@ -242,6 +245,7 @@ async def test_a_restarted_receiver_rejects_a_resumed_stream(machine: Machine) -
     assert (await again).sinks == []
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("prepare", "head", "reason", "end"),
     [

@@ -28,6 +28,7 @@ def credentials(folder: Path) -> dict[str, Any]:
     return {"credentials": TlsCredentials(port)}
 
 
+@pytest.mark.medium
 async def test_the_peer_protocol_works_over_tls(machine: Machine, tmp_path: Path) -> None:
     """Links, snapshots, inquiries and detection of dead processes work over TLS as without it."""
     settings = credentials(tmp_path)

@@ -15,6 +15,7 @@ from tests.net.tls.authority import agree
 from tests.net.tls.cfssl import CONFIG, USAGES, made
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("key", [{"algo": "ecdsa", "size": 256}, {"algo": "rsa", "size": 2048}])
 def test_cfssl_certificates_work(tmp_path: Path, key: dict[str, Any]) -> None:
     """A server, a client and a member complete handshakes with cfssl certificates; the client's is

@@ -259,6 +259,7 @@ def greeted(one: ListeningPort, count: int) -> list[socket.socket]:
     return clients
 
 
+@pytest.mark.medium
 def test_a_burst_of_handshakes_is_spread_over_turns_of_the_loop(tmp_path: Path, run) -> None:
     """Other work runs between a few handshakes at a time, and no waiting client is evicted."""
 

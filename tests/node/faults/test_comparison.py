@@ -17,6 +17,8 @@ from coordinator_sdk.protocol.kv import Put, Watch
 from tests.node.faults.divergence import compared, healed, spoil, write
 from tests.support.virtual import VirtualCluster, play
 
+pytestmark = pytest.mark.medium
+
 
 def test_equal_members_write_nothing_to_compare_states():
     """Members with equal states confirm that without growing an idle cluster's log."""

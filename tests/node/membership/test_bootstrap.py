@@ -29,6 +29,7 @@ from tests.replica.raw import raw_of
 PARSED = InitialCluster.parse(CLUSTER, "t")
 
 
+@pytest.mark.medium
 async def test_initial_members_start_with_the_same_configuration(tmp_path: Path):
     """All initial members have the same cluster, configuration and member table, without contacting
     each other."""
@@ -48,6 +49,7 @@ async def test_initial_members_start_with_the_same_configuration(tmp_path: Path)
     assert names == {name: [url] for name, url in URLS.items()}
 
 
+@pytest.mark.medium
 async def test_a_restart_takes_the_members_from_the_data_directory(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
@@ -62,6 +64,7 @@ async def test_a_restart_takes_the_members_from_the_data_directory(
     assert "coordctl member update" in line
 
 
+@pytest.mark.medium
 async def test_a_restart_with_the_same_flags_logs_nothing(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ):
@@ -71,6 +74,7 @@ async def test_a_restart_with_the_same_flags_logs_nothing(
     assert caplog.messages == []
 
 
+@pytest.mark.medium
 async def test_an_interrupted_first_start_resumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """A first start interrupted between database and log has all members at the next start."""
     first, second = tmp_path / "first", tmp_path / "second"
@@ -111,6 +115,7 @@ async def test_another_members_directory_is_refused(
         await booted(config(tmp_path))
 
 
+@pytest.mark.medium
 async def test_a_single_member_has_unique_ids(tmp_path: Path):
     """Without --initial-cluster a member runs alone, with ids that no other member has."""
     one = await closed(await booted(lone_config(tmp_path / "one")))

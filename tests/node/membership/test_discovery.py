@@ -269,6 +269,7 @@ def test_the_token_is_hidden_from_the_public_settings():
     assert TOKEN not in repr(config)
 
 
+@pytest.mark.medium
 async def test_a_member_logs_in_to_a_secured_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

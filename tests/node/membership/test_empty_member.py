@@ -115,6 +115,7 @@ async def test_a_contact_does_not_expire(
     assert KNOWS_A_CLUSTER in caplog.text
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("member", "remembered"), [(SURVIVOR, CLUSTER), (0, 0)])
 async def test_only_a_members_own_answer_is_remembered(
     waiting: Waiting, member: int, remembered: int

@@ -55,6 +55,8 @@ from coordinator_sdk.protocol.topics import TopicPublish
 from tests.node.running import config, copied, names, running, value
 from tests.support.stepped import state_of
 
+pytestmark = pytest.mark.medium
+
 ALONE = Origin(1001, 2002)
 
 

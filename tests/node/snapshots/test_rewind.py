@@ -27,6 +27,8 @@ from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete,
 from tests.node.running import running
 from tests.support.stepped import SteppedMember
 
+pytestmark = pytest.mark.medium
+
 ALONE = Origin(1001, 2002)
 TOKEN = "0" * 32
 BEFORE = [

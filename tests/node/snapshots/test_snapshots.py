@@ -122,6 +122,7 @@ async def test_a_snapshot_covers_the_requested_index(source: Target):
     assert source.persistence._pins == {}
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("error", [PeerUnreachable("gone"), PeerRefused("no")])
 async def test_failure_is_reported(source: Target, error: Exception):
     """A stream that breaks or is refused is reported as not delivered, and nothing stays open."""
@@ -154,6 +155,7 @@ async def test_a_second_snapshot_replaces_the_first(source: Target):
     await until_idle(sender)
 
 
+@pytest.mark.medium
 async def test_snapshots_in_flight_are_limited(source: Target):
     """No more than the limit are streamed at once; the others follow."""
     network = Network()
@@ -172,6 +174,7 @@ async def test_snapshots_in_flight_are_limited(source: Target):
     await until_idle(sender)
 
 
+@pytest.mark.medium
 async def test_log_is_kept_for_a_snapshot_in_flight(
     source: Target, monkeypatch: pytest.MonkeyPatch
 ):
@@ -207,6 +210,7 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
     assert order_of(source.replica).log.first_index() > index + 1000
 
 
+@pytest.mark.medium
 async def test_kept_log_is_released(source: Target, monkeypatch: pytest.MonkeyPatch):
     """No log is kept for a member that makes no progress for long, nor once this member is
     deposed."""

@@ -12,6 +12,8 @@ from coordinator_sdk.testing import CoordinatorProcess
 from tests.sdk.blocking.children import in_child
 from tests.support.users import COST
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:

@@ -59,6 +59,7 @@ def check_nothing_is_left(server: FakeServer, client: sync.Client) -> None:
     assert left(server) == []
 
 
+@pytest.mark.medium
 def test_an_interrupt_at_any_instruction_leaves_no_lock(
     server: FakeServer, client: sync.Client
 ) -> None:
@@ -88,6 +89,7 @@ OPENINGS: dict[str, Callable[[sync.Client], AbstractContextManager[Any]]] = {
 }
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", OPENINGS)
 def test_an_interrupted_with_leaves_nothing(
     server: FakeServer, client: sync.Client, kind: str
@@ -163,6 +165,7 @@ TAKINGS: dict[str, Callable[[sync.Client], Any]] = {
 }
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("name", TAKINGS)
 def test_an_interrupted_call_acquires_nothing(
     server: FakeServer, client: sync.Client, name: str

@@ -18,6 +18,8 @@ from tests.sdk.blocking.background import Background
 from tests.sdk.blocking.children import in_child
 from tests.sdk.server import FakeServer
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture
 def server() -> Iterator[FakeServer]:

@@ -175,6 +175,7 @@ def test_a_mock_has_the_attributes() -> None:
     assert {"token", "lost", "held"} <= set(dir(lock))
 
 
+@pytest.mark.medium
 def test_threads_share_a_client(client: sync.Client) -> None:
     """Any number of threads may use one client at once."""
 

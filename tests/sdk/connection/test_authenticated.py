@@ -21,6 +21,7 @@ from coordinator_sdk import (
 from coordinator_sdk.testing import CoordinatorProcess, running, running_cluster
 
 pytestmark = [
+    pytest.mark.medium,
     pytest.mark.production,
     pytest.mark.own_authentication,
     pytest.mark.process,

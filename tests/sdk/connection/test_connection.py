@@ -228,6 +228,7 @@ async def test_a_fragmented_message_is_reassembled(server: FakeServer, client: C
     assert state.revision == 2
 
 
+@pytest.mark.medium
 async def test_a_silent_server_is_skipped(server: FakeServer) -> None:
     """If a server accepts the connection and stays silent, the client tries another."""
     async with fake_server() as silent:
@@ -311,6 +312,7 @@ async def test_a_call_gives_up_after_its_deadline(server: FakeServer) -> None:
             await client.kv.put("a")
 
 
+@pytest.mark.medium
 async def test_cancelled_calls_do_not_disturb_others(server: FakeServer, client: Client) -> None:
     """Under ten thousand calls with random cancellations every answer matches its call."""
     chance = random.Random(7)
@@ -340,6 +342,7 @@ async def test_cancelled_calls_do_not_disturb_others(server: FakeServer, client:
     assert answered > 1000
 
 
+@pytest.mark.medium
 async def test_a_watch_survives_cuts(server: FakeServer, client: Client) -> None:
     """A watch sees every event once and in order, however often its connection breaks."""
     seen = []
@@ -459,6 +462,7 @@ async def test_closing_ends_sessions(server: FakeServer) -> None:
     assert server.cluster.queue("locks", "l").places == []
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("state", ["new", "connecting", "idle", "busy", "muted", "cut", "down"])
 async def test_closing_works_in_every_state(server: FakeServer, state: str) -> None:
     """A client closes in every state, and leaves neither task nor thread."""

@@ -536,6 +536,7 @@ def test_an_observer_falls_back_to_the_current_state(wire: Wire) -> None:
 # ----------------------------------------------------------------- everything at once
 
 
+@pytest.mark.medium
 @settings(max_examples=150)
 @given(st.integers(0, 1 << 32), st.booleans())
 def test_nothing_is_lost_or_doubled(seed: int, evicts: bool) -> None:

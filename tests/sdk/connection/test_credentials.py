@@ -118,6 +118,7 @@ async def test_unauthenticated_calls_are_retried_with_a_new_token(guarded: FakeS
     assert gate_of(guarded).proofs["Login"] == 3
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_token_renewal_disturbs_no_lock_or_watch(guarded: FakeServer) -> None:
     """A held lock and an open watch live through many tokens on one connection, without a gap."""
@@ -152,6 +153,7 @@ def crowded(gate: Gate, until: int) -> Any:
     return lambda body: Exhausted("too many logins") if gate.proofs["Login"] < until else None
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_a_failed_token_renewal_is_retried(guarded: FakeServer) -> None:
     """A member that can't renew at the moment is asked again; nothing breaks meanwhile."""
@@ -188,6 +190,7 @@ async def test_connect_retries_while_logins_are_throttled(guarded: FakeServer) -
     assert gate.proofs["Login"] == 4
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
     """A function, async or not, supplies tokens; it is called again before they expire."""
@@ -289,6 +292,7 @@ async def test_a_credential_rejected_later_is_not_retried_forever(
         await client.kv.put("a")
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_authentication_may_be_turned_on_later(guarded: FakeServer) -> None:
     """A client with a credential connects while authentication is off, and logs in once

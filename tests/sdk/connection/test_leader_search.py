@@ -18,7 +18,7 @@ from coordinator_sdk.testing import ClusterProcess
 from tests.support.cluster import NAMES, Together, together
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.production
+pytestmark = [pytest.mark.medium, pytest.mark.production]
 
 QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.05, patience=0.3)
 

@@ -16,6 +16,7 @@ pytestmark = [pytest.mark.production, pytest.mark.process, pytest.mark.timeout(1
 QUICK = ("--heartbeat-interval", "20", "--election-timeout", "200")
 
 
+@pytest.mark.medium
 async def test_a_learner_serves_streams_and_reads(tmp_path: Path) -> None:
     """Watches, subscriptions, lists of services and writes go through a learner; without any voter
     it still answers `serializable` reads, and its streams resume once there is one."""

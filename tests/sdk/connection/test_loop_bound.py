@@ -17,10 +17,10 @@ from coordinator_sdk import Client, ClientClosed
 from coordinator_sdk.testing import CoordinatorProcess, running
 
 pytestmark = [
+    pytest.mark.medium,
     pytest.mark.production,
     pytest.mark.process,
     pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork"),
-    # The collector may find the sockets of an ended loop during a test; see `unclosed`.
     pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning"),
 ]
 

@@ -14,7 +14,7 @@ from coordinator_sdk._connection.leader_search import LeaderSearch
 from tests.sdk.connection.network import BALANCER, Network, play
 
 # The model members have no ports to secure.
-pytestmark = [pytest.mark.own_authentication, pytest.mark.spreads]
+pytestmark = [pytest.mark.medium, pytest.mark.own_authentication, pytest.mark.spreads]
 
 SEEDS = range(6)
 FAULTS = 10

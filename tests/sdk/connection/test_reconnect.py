@@ -24,6 +24,7 @@ def urls(members: list[Member]) -> list[str]:
     return [member.url for member in members]
 
 
+@pytest.mark.medium
 def test_a_fleet_recovers_although_handshakes_queue_up() -> None:
     """No client sends a survivor more than one handshake."""
     outcome = play(fleet_loses_its_member)

@@ -111,6 +111,7 @@ def test_a_failed_renewal_is_repeated_soon() -> None:
     assert renewals.due(103.6) == [1]
 
 
+@pytest.mark.medium
 @given(st.lists(st.tuples(st.floats(0.01, 5), st.booleans()), max_size=60), st.floats(0.5, 30))
 def test_no_lease_is_trusted_beyond_its_time(steps: list[tuple[float, bool]], ttl: float) -> None:
     """Whatever is answered or lost, a lease is never trusted beyond its last renewal plus TTL."""
@@ -144,6 +145,7 @@ def test_a_failed_renewal_is_noted_until_an_answer_or_reconnect() -> None:
     assert not renewals.is_failing
 
 
+@pytest.mark.medium
 @given(st.floats(1, 600), st.floats(0, 0.95), st.randoms(use_true_random=False))
 def test_a_lease_survives_an_outage_shorter_than_its_ttl(
     ttl: float, outage: float, chance: random.Random

@@ -23,6 +23,7 @@ from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from coordinator_sdk.testing import CoordinatorProcess, running
 
 pytestmark = [
+    pytest.mark.medium,
     pytest.mark.production,
     pytest.mark.own_authentication,
     pytest.mark.process,

@@ -72,6 +72,7 @@ def test_failover_needs_no_handshake(failure: str):
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 def test_clients_spread_and_return_gradually_after_a_restart():
     async def scene(members: list[Member]) -> None:
@@ -95,6 +96,7 @@ def test_clients_spread_and_return_gradually_after_a_restart():
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 @pytest.mark.parametrize(
     ("spread", "given", "used"), [("given", 1, 1), ("given", 2, 2), ("all", 1, 3), ("none", 3, 1)]
@@ -171,6 +173,7 @@ def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pyte
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 def test_a_client_that_waits_for_its_turn_does_not_queue_elsewhere(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(tls.TlsContexts, "context", lambda tls_contexts, endpoint: None)
@@ -233,6 +236,7 @@ def urls_from(cluster: Together, first: str) -> list[str]:
     return [cluster.url(name) for name in sorted(cluster.members, key=lambda one: one != first)]
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("prompt_standbys")
 @pytest.mark.production
 async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
@@ -273,6 +277,7 @@ async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
     assert events == ["connected"]
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: Path):
     async with (
@@ -289,6 +294,7 @@ async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: 
         assert (await anext(watch)).value == b"1"
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("prompt_standbys")
 @pytest.mark.production
 async def test_a_client_that_could_miss_signals_does_not_move(tmp_path: Path):
@@ -299,6 +305,7 @@ async def test_a_client_that_could_miss_signals_does_not_move(tmp_path: Path):
         await until(client._link.conversation.may_move)
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("prompt_standbys")
 @pytest.mark.production
 async def test_a_client_finds_a_leader_through_its_standby(

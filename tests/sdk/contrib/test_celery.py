@@ -18,7 +18,7 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.sync import Client, Leadership
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 HOUR_AGO = datetime.now(UTC) - timedelta(hours=1, minutes=1)
 
 

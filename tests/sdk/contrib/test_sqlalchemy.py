@@ -23,6 +23,8 @@ from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 
+pytestmark = pytest.mark.medium
+
 
 class Base(DeclarativeBase):
     """The tables of an application."""

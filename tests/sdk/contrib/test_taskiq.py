@@ -65,6 +65,7 @@ async def test_the_sender_gets_a_tasks_result_or_failure() -> None:
             failed.raise_for_error()
 
 
+@pytest.mark.medium
 async def test_a_task_is_done_by_one_worker() -> None:
     """Workers share the tasks: each runs once and leaves nothing behind."""
     async with started("shared") as first, started("shared") as second:
@@ -177,6 +178,7 @@ async def test_a_full_topic_refuses_tasks_instead_of_dropping_them() -> None:
             assert [(await task.wait_result(0.01, 30)).return_value for task in tasks] == [0, 2, 4]
 
 
+@pytest.mark.medium
 async def test_a_task_is_retried_after_its_middleware_raises() -> None:
     """The task goes back to the group instead of staying in flight."""
     failures = [ConnectionError("the middleware's database is down")]

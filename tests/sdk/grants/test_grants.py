@@ -260,6 +260,7 @@ async def test_an_expired_session_cancels_the_body(server: FakeServer, client: C
             await asyncio.Event().wait()
 
 
+@pytest.mark.medium
 async def test_a_deadline_without_renewal_cancels_the_body(
     server: FakeServer, client: Client
 ) -> None:
@@ -534,6 +535,7 @@ BODIES: dict[str, Callable[[Client], AbstractAsyncContextManager[Any]]] = {
 }
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", BODIES)
 async def test_no_body_exit_waits_for_a_ttl(
     server: FakeServer, client: Client, monkeypatch: pytest.MonkeyPatch, kind: str

@@ -286,6 +286,7 @@ async def test_an_unstorable_outcome_fails_the_job(replicas: list[Client], outco
     assert (job.state, job.last.error[:7]) == ("failed", "its out")
 
 
+@pytest.mark.medium
 async def test_a_finished_jobs_outcome_is_readable_with_a_full_quota() -> None:
     """With a full quota no job begins, but a replica that starts gets the outcome of one that is
     done."""
@@ -317,6 +318,7 @@ async def test_a_finished_jobs_outcome_is_readable_with_a_full_quota() -> None:
             assert await client.jobs.once("running", wait) == await running_job == 8
 
 
+@pytest.mark.medium
 async def test_running_jobs_leave_streams_for_watches() -> None:
     """However many they are."""
     count = 2 * STREAMS_MAX

@@ -12,6 +12,7 @@ pytestmark = pytest.mark.process
 STALL_SECONDS = 2.0
 
 
+@pytest.mark.medium
 async def test_a_stalled_member_fails_neither_a_free_lock_nor_a_job() -> None:
     """Calls that do not wait for others succeed although the member stalls for two seconds."""
 

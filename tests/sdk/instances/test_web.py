@@ -671,6 +671,7 @@ def start(repository: Path, server: CoordinatorProcess) -> Iterator[Any]:
         process.wait()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=[pytest.mark.slow] * (name != "uvicorn")) for name in SERVERS],

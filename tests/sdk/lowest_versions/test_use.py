@@ -14,7 +14,7 @@ from coordinator_sdk import TLS, AcquireTimeout, Client, GuardFailed, InvalidReq
 from coordinator_sdk.testing import free_port, running
 from tests.support.certificates import Authority
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 Secured = tuple[str, TLS]
 

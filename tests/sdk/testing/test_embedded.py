@@ -103,6 +103,7 @@ async def test_a_schedule_runs_at_each_planned_time(server: EmbeddedCoordinator)
         ] * 2
 
 
+@pytest.mark.medium
 async def test_delayed_messages_arrive_when_time_advances(server: EmbeddedCoordinator) -> None:
     """A message published for tomorrow arrives after a day, and one that a worker delays by an hour
     is redelivered after that hour."""
@@ -167,6 +168,7 @@ def test_writes_are_rejected_while_the_disk_is_full(
     near.kv.put("a", "x")
 
 
+@pytest.mark.medium
 def test_a_killed_server_comes_back_with_its_data(tmp_path: Path) -> None:
     """Its clients reconnect; a second server in the process answers HTTP with its own state."""
     with embedded(tmp_path / "data") as server, sync.Client(server.url) as client:
@@ -215,6 +217,7 @@ def test_a_server_that_cannot_start_says_why(
         EmbeddedCoordinator(tmp_path / "data").start()
 
 
+@pytest.mark.medium
 def test_the_environment_does_not_affect_a_test_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

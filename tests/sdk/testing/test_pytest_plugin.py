@@ -12,6 +12,8 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import embedded
 from tests.docs.blocks import blocks
 
+pytestmark = pytest.mark.medium
+
 pytest_plugins = ["pytester"]
 
 SETTINGS = """

@@ -18,6 +18,7 @@ from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess, free_por
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
+@pytest.mark.medium
 def test_a_server_runs_for_the_length_of_a_body() -> None:
     """`running` yields a server that is ready, and nothing is left of it afterwards."""
     with running() as server:
@@ -61,6 +62,7 @@ async def test_a_holder_is_notified_by_a_real_server(tmp_path: Path) -> None:
                 await work()
 
 
+@pytest.mark.medium
 def test_a_server_that_cannot_start_says_why(tmp_path: Path) -> None:
     """A server that ends at once is reported with what it printed."""
     server = CoordinatorProcess(tmp_path / "data", options=["--no-such-option"])

@@ -64,6 +64,7 @@ async def is_done(client: Client, name: str = "billing") -> ConsumerGroupInfo:
     return group
 
 
+@pytest.mark.medium
 async def test_workers_share_the_messages(workers: list[Client]) -> None:
     """Each message is handled by one worker, and new messages arrive without polling."""
     handled: Counter[bytes] = Counter()
@@ -110,6 +111,7 @@ async def test_attached_writes_commit_with_the_acknowledgement(
     await client.kv.delete("bill/consumers")
 
 
+@pytest.mark.medium
 async def test_a_message_whose_writes_are_refused_is_redelivered(workers: list[Client]) -> None:
     """A message whose writes are refused is redelivered at once; the last write of a key wins."""
     client, nobody = workers[0], Guard("locks", "default", "nobody", 1, 1, "")
@@ -130,6 +132,7 @@ async def test_a_message_whose_writes_are_refused_is_redelivered(workers: list[C
     await client.kv.delete("bill/last")
 
 
+@pytest.mark.medium
 async def test_topics_are_delivered_in_publish_order(workers: list[Client]) -> None:
     """A message waits for the earlier ones of other topics, and for no later ones."""
     client, topics = workers[0], list[str]()
@@ -695,6 +698,7 @@ def test_handle_raises_in_the_calling_thread(member: CoordinatorProcess) -> None
                 consumer.handle(bill, workers=2)
 
 
+@pytest.mark.medium
 def test_threads_share_messages(member: CoordinatorProcess) -> None:
     """The synchronous client consumes too; a body that raises returns its message."""
     with sync.Client(member.url, namespace="threads") as client:

@@ -100,6 +100,7 @@ def run(program, *arguments):
     return subprocess.run(command, capture_output=True, text=True, timeout=50, check=False)
 
 
+@pytest.mark.medium
 def test_an_exit_inside_an_asynchronous_handler_uses_a_try(server):
     with sync.Client(server.url) as client:
         client.topics.publish("exits", "")
@@ -107,6 +108,7 @@ def test_an_exit_inside_an_asynchronous_handler_uses_a_try(server):
         assert [one.reason for one in client.consumers.dead_letters("exits")] == ["SystemExit: 2"]
 
 
+@pytest.mark.medium
 def test_a_normal_exit_returns_the_running_message_unused(server):
     assert run(ENDS, server.url).returncode == 0
     with sync.Client(server.url) as client:
@@ -114,6 +116,7 @@ def test_a_normal_exit_returns_the_running_message_unused(server):
         assert (group.under_way, group.waiting, group.dead) == (0, 1, 0)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("connects", "handles"),
     [("child", "child"), ("both", "parent"), ("neither", "parent"), ("helper", "parent")],

@@ -108,6 +108,7 @@ async def test_wrong_functions_and_settings_are_named(member: CoordinatorProcess
         topics.handler("a", group="a")(print)
 
 
+@pytest.mark.medium
 def test_synchronous_handlers_run_in_threads(
     member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -177,6 +177,7 @@ async def test_a_batch_is_one_write(client: Client) -> None:
     assert after.applied_index - before.applied_index < 10
 
 
+@pytest.mark.medium
 async def test_a_subscriber_gets_a_batch_whole(member: CoordinatorProcess, client: Client) -> None:
     """A subscriber that resumes after a revision, as browsers do, misses none of its messages."""
     for number in range(4):

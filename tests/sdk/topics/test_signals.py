@@ -210,6 +210,7 @@ async def test_a_request_is_never_sent_again(member: CoordinatorProcess, client:
         assert b"once" not in [question.payload for question, _ in questions._stream.items]
 
 
+@pytest.mark.medium
 def test_threads_signal_and_answer(member: CoordinatorProcess) -> None:
     """The synchronous client has the same calls."""
     with sync.Client(member.url) as client:

@@ -13,6 +13,8 @@ from coordinator_sdk.testing import CoordinatorProcess, running, running_cluster
 from tests.support import production
 from tests.support.nodejs import CLIENT, run_client_tests
 
+pytestmark = pytest.mark.medium
+
 QUICK = ("protocol", "keys", "topics")
 SLOW = ("grants", "deadlines", "services", "exit", "fleet")
 """These wait for sessions to expire or for a member that hangs, or simulate many clients."""

@@ -17,7 +17,7 @@ from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(60)]
 
 PROGRAM = Path(__file__).with_name("program.py")
 

@@ -17,7 +17,7 @@ from coordinator.server.etcd import authorization
 from tests.server.etcd.client import Grpc, Refused, Stream, connected
 from tests.support.users import KEYS, Guarded, guarded, later
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 API = "/etcdserverpb."
 ELECTION = "/v3electionpb.Election/"

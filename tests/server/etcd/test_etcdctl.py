@@ -21,9 +21,10 @@ CASES = Path(__file__).parent / "cases"
 QUICK = ("version", "put_get", "txn")
 """Recorded scenarios that take moments."""
 
-pytestmark = pytest.mark.skipif(
-    ETCDCTL is None, reason="etcdctl is not installed: make system-deps"
-)
+pytestmark = [
+    pytest.mark.medium,
+    pytest.mark.skipif(ETCDCTL is None, reason="etcdctl is not installed: make system-deps"),
+]
 
 
 async def run(*command: str, stdin: str = "", timeout: float = 20.0, cwd: Path) -> tuple[Any, ...]:

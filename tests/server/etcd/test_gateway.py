@@ -205,6 +205,7 @@ async def test_a_stream_error_names_its_http_status(code: Code, status: int, phr
     assert (error["http_code"], error["http_status"]) == (status, phrase)
 
 
+@pytest.mark.medium
 async def test_large_responses_arrive_complete(member: Running) -> None:
     """A response over 16 MiB arrives complete, with values that were sent in chunked requests."""
     value = b64(bytes(range(256)) * 5120)
@@ -239,6 +240,7 @@ async def test_other_paths_and_methods_are_refused(member: Running) -> None:
     assert answer.status == 200
 
 
+@pytest.mark.medium
 async def test_every_route_is_served(member: Running) -> None:
     """Each unary route answers JSON of etcd's shape to an empty request."""
     streams = {"watch", "lease/keepalive", "maintenance/snapshot", "election/observe"}
@@ -289,6 +291,7 @@ async def test_a_watch_is_a_stream_of_lines(member: Running, grpc: Grpc) -> None
     await until(lambda: not member.serving.http_streams and len(member.node.hub) == 0)
 
 
+@pytest.mark.medium
 async def test_a_snapshot_is_streamed(member: Running) -> None:
     """A snapshot is sent in blobs, each with the remaining size."""
     async with member.raw() as raw:
@@ -332,6 +335,7 @@ async def test_health_version_and_metrics_suit_etcds_tools(member: Running) -> N
     assert b"process_resident_memory_bytes " in (await member.request("GET", "/metrics")).body
 
 
+@pytest.mark.medium
 async def test_calls_are_counted(member: Running, grpc: Grpc) -> None:
     """/metrics counts and times the calls of gRPC and the gateway together, by start and outcome,
     under etcd's names and labels."""

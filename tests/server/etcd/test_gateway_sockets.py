@@ -224,6 +224,7 @@ async def test_many_messages_take_turns_with_others(member: Running) -> None:
     call.close()
 
 
+@pytest.mark.medium
 async def test_opening_a_socket_checks_origin_path_and_token(tmp_path: Path) -> None:
     """Other origins and unknown paths are rejected. A browser sends its token as a subprotocol, a
     program in a header; without permission it gets an error instead of events."""

@@ -51,6 +51,7 @@ async def test_a_put_answers_with_the_whole_header(grpc: Grpc, member: Running) 
     assert kv.create_revision == kv.mod_revision == before + 1
 
 
+@pytest.mark.medium
 async def test_a_long_answer_is_one_message(
     grpc: Grpc, member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -231,6 +232,7 @@ async def test_invalid_transactions_get_etcds_errors(grpc: Grpc) -> None:
         await grpc.ask(f"{KV}Txn", request)
 
 
+@pytest.mark.medium
 async def test_large_requests_have_a_limit(grpc: Grpc) -> None:
     """A request of more than 1.5 MiB is refused by etcd's text, one of 2 MiB by its size."""
     assert (await put(grpc, b"large", b"x" * 1_500_000)).header.revision
@@ -242,6 +244,7 @@ async def test_large_requests_have_a_limit(grpc: Grpc) -> None:
     assert text.startswith("grpc: received message larger than max (2200")
 
 
+@pytest.mark.medium
 async def test_calls_of_one_connection_overlap(grpc: Grpc, member: Running) -> None:
     """Many calls are in flight on one connection at once, and each gets its response."""
     before = member.node.revision
@@ -252,6 +255,7 @@ async def test_calls_of_one_connection_overlap(grpc: Grpc, member: Running) -> N
     assert found.count == 500
 
 
+@pytest.mark.medium
 async def test_large_ranges_arrive_complete(grpc: Grpc) -> None:
     """A range of many keys is read in slices and arrives complete."""
     request = METHODS[f"{KV}Txn"].request

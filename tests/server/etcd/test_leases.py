@@ -101,6 +101,7 @@ async def test_leases_are_listed_by_expiry(grpc: Grpc) -> None:
     assert listed.index(12) < listed.index(11)
 
 
+@pytest.mark.medium
 async def test_many_leases_are_listed_in_turns(
     grpc: Grpc, member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

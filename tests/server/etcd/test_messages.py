@@ -69,6 +69,7 @@ def test_numbers_are_written_as_protobuf_does(number: int) -> None:
 # ---------------------------------------------------------------- JSON
 
 
+@pytest.mark.medium
 @given(
     st.binary(max_size=30), st.integers(-(1 << 63), (1 << 63) - 1), st.booleans(), st.integers(0, 2)
 )

@@ -15,6 +15,8 @@ from tests.server.etcd.client import Refused, connected
 from tests.support.cluster import together
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.medium
+
 NEEDS = ("hasleader", "true")
 PUT = "/etcdserverpb.KV/Put"
 RANGE = "/etcdserverpb.KV/Range"

@@ -177,6 +177,7 @@ async def test_calls_without_a_token_are_refused(guarded: Guarded, path: str) ->
         assert await outcome(grpc, path) == refusal(path, 3, EMPTY)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("path", GUARDED)
 async def test_forged_tokens_are_refused(guarded: Guarded, path: str) -> None:
     """With any invalid token, all but a few calls are rejected with etcd's message."""
@@ -280,6 +281,7 @@ def reason(answer: tuple[int, dict[str, Any]]) -> tuple[int, str]:
     return -1, answer[1]["result"]["cancel_reason"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("route", sorted(ROUTES))
 async def test_every_route_is_guarded(guarded: Guarded, route: str) -> None:
     """Every gateway route rejects like its gRPC call, with the HTTP status for that code."""

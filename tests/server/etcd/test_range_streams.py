@@ -94,6 +94,7 @@ async def test_a_slow_range_reader_still_gets_watch_events(
             slow.writer.write(frames.window_update(stream.id, 1 << 24))
 
 
+@pytest.mark.medium
 async def test_a_slow_watch_holds_up_no_other(member: Running, grpc: Grpc) -> None:
     """A slowly read watch blocks neither other watches nor responses on its connection: a program
     may make a call before it reads the next event."""

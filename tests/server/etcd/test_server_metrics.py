@@ -39,6 +39,7 @@ async def read(member: Running) -> dict[str, float]:
     return found
 
 
+@pytest.mark.medium
 async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
     """Each metric that they use exists, and changes with what it counts."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
@@ -80,6 +81,7 @@ async def test_round_trips_are_sampled(member: Running, monkeypatch: pytest.Monk
     assert f'{name}_count{{To="a"}}' not in text
 
 
+@pytest.mark.medium
 @pytest.mark.asyncio(loop_scope="module")
 async def test_traffic_of_grpc_is_counted(member: Running) -> None:
     """Bytes of gRPC clients are counted in both directions, and transactions of the database."""

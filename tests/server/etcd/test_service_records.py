@@ -152,6 +152,7 @@ async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, sessio
     assert names(await grpc.call(RANGE, key=host)) == [b"orders/a/host"]
 
 
+@pytest.mark.medium
 async def test_watch_events_of_dns_records_match_ranges(
     member: Running, grpc: Grpc, session: str
 ) -> None:
@@ -192,6 +193,7 @@ async def test_watch_events_of_dns_records_match_ranges(
     assert any(key.startswith(PLACE) for key in found)
 
 
+@pytest.mark.medium
 async def test_dns_record_history_is_replayed_after_a_restart(tmp_path: Path) -> None:
     """History that is only on disk is replayed alike: an instance has no records while it is
     critical, and the deletions carry its previous records."""
@@ -217,6 +219,7 @@ async def test_dns_record_history_is_replayed_after_a_restart(tmp_path: Path) ->
     }
 
 
+@pytest.mark.medium
 async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None:
     """A user sees the records if a role may read their keys, and needs no other permission."""
     settings: dict[str, Any] = {"dns_zones": ("svc.example",), "password_cost": 10}
@@ -246,6 +249,7 @@ async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None
             assert "permission denied" in (await watch.receive()).cancel_reason
 
 
+@pytest.mark.medium
 async def test_dns_records_are_served_without_a_leader(tmp_path: Path) -> None:
     """A member that is cut off answers for the services that it knows."""
     zones = ("svc.example",)

@@ -14,6 +14,8 @@ from tests.support.certificates import Authority
 from tests.support.member import running
 from tests.support.raw_clients import Raw
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.parametrize(
     ("offered", "agreed"),

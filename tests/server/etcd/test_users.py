@@ -153,6 +153,7 @@ async def test_a_grpc_change_records_its_user(people: People) -> None:
     assert [(one.revision, one.actor) for one in found.lines] == [(revision, "author")]
 
 
+@pytest.mark.medium
 async def test_authentication_is_turned_on_as_etcd_does(tmp_path: Path) -> None:
     """Root needs its role but no password, since it may have only a certificate."""
     async with running(tmp_path) as member, connected(member.port) as grpc:

@@ -255,6 +255,7 @@ async def test_a_transaction_is_one_answer(grpc: Grpc) -> None:
     assert len((await stream.receive()).events) == 100
 
 
+@pytest.mark.medium
 async def test_large_responses_are_fragmented_on_request(grpc: Grpc) -> None:
     """With fragment set, a response over 2 MiB is sent in parts, and the last is recognizable."""
     for number in range(4):

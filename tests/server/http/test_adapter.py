@@ -117,6 +117,7 @@ async def test_pipelined_upgrade_offers_are_answered_in_order(front: Front) -> N
     assert await stored(front, "smuggled") is None
 
 
+@pytest.mark.medium
 async def test_thousands_of_upgrade_offers_do_not_recurse(front: Front) -> None:
     """Many upgrade offers in one packet need no deeper a call stack than one."""
     count = 2_000

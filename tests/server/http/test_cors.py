@@ -7,6 +7,8 @@ import pytest
 from coordinator.domains import apis
 from tests.support.member import running
 
+pytestmark = pytest.mark.medium
+
 APP = "https://app.example"
 PREFLIGHT = [("access-control-request-method", "PUT")]
 

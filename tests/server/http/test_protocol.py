@@ -52,6 +52,7 @@ async def trickling(raw: Raw, piece: bytes) -> None:
         await asyncio.sleep(0.02)
 
 
+@pytest.mark.medium
 async def test_slow_headers_of_a_second_request_time_out(hasty: Running) -> None:
     """The header timeout applies to every request of a connection."""
     async with hasty.raw() as raw:
@@ -60,6 +61,7 @@ async def test_slow_headers_of_a_second_request_time_out(hasty: Running) -> None
         assert await refused(raw) == (408, {"field": "headers"})
 
 
+@pytest.mark.medium
 async def test_a_slow_body_times_out(hasty: Running) -> None:
     """A body that does not arrive in time is refused."""
     async with hasty.raw() as raw:
@@ -67,6 +69,7 @@ async def test_a_slow_body_times_out(hasty: Running) -> None:
         assert await refused(raw) == (408, {"field": "body"})
 
 
+@pytest.mark.medium
 async def test_idle_connection_is_closed(hasty: Running) -> None:
     """After an answer a connection may idle for a while, not for ever."""
     async with hasty.raw() as raw:
@@ -74,6 +77,7 @@ async def test_idle_connection_is_closed(hasty: Running) -> None:
         assert await raw.rest() == b""
 
 
+@pytest.mark.medium
 async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None:
     """A client that does not read its response is disconnected."""
     value = b"x" * 1_000_000
@@ -238,6 +242,7 @@ async def test_no_response_allows_cross_origin_reads(member: Running) -> None:
     assert not [name for name in answer.headers if name.startswith("access-control")]
 
 
+@pytest.mark.medium
 async def test_more_hosts_and_origins_can_be_allowed(tmp_path: Path) -> None:
     """Further host names and origins can be allowed."""
     async with running(
@@ -256,6 +261,7 @@ async def test_the_advertised_url_is_an_allowed_origin(tmp_path: Path) -> None:
         assert (await behind.request("PUT", "/v1/kv/a", b"1", headers)).status == 403
 
 
+@pytest.mark.medium
 async def test_a_wildcard_allows_only_subdomains(tmp_path: Path) -> None:
     """`*.` allows every name below a domain; not the domain itself, nor one that ends like it."""
     async with running(tmp_path, allowed_hosts=("*.Db.example", "https://ui.example:443")) as named:
@@ -329,6 +335,7 @@ async def test_shutdown_notifies_clients_and_ends_streams(tmp_path: Path) -> Non
         await stopping.task
 
 
+@pytest.mark.medium
 async def test_shutdown_does_not_wait_for_unresponsive_clients(tmp_path: Path) -> None:
     """A client that ignores the close does not delay the shutdown."""
     async with running(tmp_path) as stopping, stopping.raw() as raw:

@@ -221,6 +221,7 @@ async def test_a_read_is_freed_without_garbage_collection(open_member: Running) 
         gc.enable()
 
 
+@pytest.mark.medium
 async def test_a_list_of_many_instances(tmp_path: Path) -> None:
     """A list that is read and encoded in turns is whole, is cached, and follows a change."""
     async with running(tmp_path, domains=[API]) as member:
@@ -296,6 +297,7 @@ async def test_traced_requests_are_logged_and_have_spans(
     assert kinds.count(trace.SpanKind.SERVER) == 2
 
 
+@pytest.mark.medium
 async def test_every_request_is_authorized(secured: Guarded) -> None:
     """A cached answer goes only to those who may read it now; its ETag tells others nothing."""
     member = secured.member

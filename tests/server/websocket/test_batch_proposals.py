@@ -122,6 +122,7 @@ async def test_a_resent_frame_is_not_applied_twice(member: Running) -> None:
         assert await _ask(socket, *puts, Put(b"again/5")) == [*revisions, revisions[-1] + 1]
 
 
+@pytest.mark.medium
 async def test_each_put_of_a_frame_is_authorized(tmp_path: Path) -> None:
     """Each put of a frame is denied or applied according to its user's permissions."""
     async with guarded(tmp_path) as made:
@@ -135,6 +136,7 @@ async def test_each_put_of_a_frame_is_authorized(tmp_path: Path) -> None:
             assert await _ask(socket, *puts) == [last + 1, last + 2, last + 3]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("codec", [MSGPACK, JSON])
 async def test_each_message_has_its_sequence(publishing: Running, codec: Codec) -> None:
     """The messages of a mixed frame get sequences in frame order, and a subscriber gets each

@@ -55,6 +55,7 @@ async def test_each_stream_gets_its_own_item(member: Running, socket: NamedSocke
         assert item.messages[0].payload == "grüß".encode()
 
 
+@pytest.mark.medium
 async def test_results_are_those_of_http(member: Running, socket: NamedSocket) -> None:
     """A result equals the HTTP answer, also if its list is encoded in several turns."""
     keys = [f"long/{number}" for number in range(ITEMS_PER_TURN + 1)]
@@ -129,6 +130,7 @@ async def test_a_late_change_is_refused(socket: NamedSocket) -> None:
     await socket.call("kv.put", {"key": "late"}, sent_ms=answer["header"]["clock_ms"])
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_array", [True, False])
 async def test_a_burst_without_a_floor_waits(socket: NamedSocket, is_array: bool) -> None:
     """More changes at once than the cluster keeps outcomes are all applied, in their order."""
@@ -213,6 +215,7 @@ async def test_the_lock_of_the_manual(
     assert (await ask(renew))["result"] == {"ttls_ms": [0]}
 
 
+@pytest.mark.medium
 async def test_a_login_precedes_the_implicit_greeting(tmp_path: Path) -> None:
     """Requests are refused until the client logs in, and may then follow the login at once."""
     async with guarded(tmp_path) as auth_server, named_socket(auth_server.member.port) as socket:
@@ -224,6 +227,7 @@ async def test_a_login_precedes_the_implicit_greeting(tmp_path: Path) -> None:
             await other.call("kv.put", {"key": "k"})
 
 
+@pytest.mark.medium
 async def test_limits_and_closing_notices(tmp_path: Path) -> None:
     """Large requests are refused, and a slow client and a shutdown each get a notice."""
     limits = few(request_bytes=65_536, output_bytes=262_144)
@@ -246,6 +250,7 @@ async def test_limits_and_closing_notices(tmp_path: Path) -> None:
         assert notice["endpoints"] == []
 
 
+@pytest.mark.medium
 async def test_a_login_keeps_the_connection_open(tmp_path: Path) -> None:
     """No greeting is due after it, whereas a failed login does not extend the time."""
     async with guarded(tmp_path, limits=few(greeting_s=1.0)) as auth_server:

@@ -15,6 +15,8 @@ from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Delete, Put, Range, RangeResult, Watch
 from tests.support.member import running
 
+pytestmark = pytest.mark.medium
+
 SIZE, COUNT = 900_000, 12
 
 

@@ -21,7 +21,7 @@ from tests.support.raw_clients import Socket
 from tests.support.users import PASSWORD, guarded
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.own_authentication
+pytestmark = [pytest.mark.medium, pytest.mark.own_authentication]
 
 
 async def ask_for_standby(

@@ -243,6 +243,7 @@ async def test_history_is_readable_back_to_the_compact_revision(member: Running)
         assert gone.code == "compacted"
 
 
+@pytest.mark.medium
 async def test_writing_transactions_read_the_past(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,6 +279,7 @@ async def test_large_transactions_are_served_in_slices(member: Running) -> None:
             assert member.node.status().index == index + 1
 
 
+@pytest.mark.medium
 async def test_large_ranges_are_read_in_slices(member: Running) -> None:
     """A large range is one revision of the keyspace, although writes happen while it is read."""
     async with member.web_socket() as socket, member.web_socket(JSON) as browser:
@@ -517,6 +519,7 @@ async def test_a_client_that_never_reads_is_paused(member: Running) -> None:
             assert len(answered) == 100
 
 
+@pytest.mark.medium
 async def test_silence_ends_a_connection(hasty: Running) -> None:
     """A client that shows no sign of life is closed; one that answers pings stays."""
     async with hasty.web_socket() as lively, upgraded(hasty) as raw:

@@ -160,6 +160,7 @@ class World:
     limited: frozenset[str] = frozenset()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(5))
 def test_exactly_the_deadlocking_requests_are_rejected(seed: int) -> None:
     """Whatever tasks hold and await, a rejected one could never have proceeded, and any other

@@ -132,6 +132,7 @@ def test_the_limit_of_operations_is_exact() -> None:
     check.check(txn(*[Range(b"k")] * 200), ops_max=200)
 
 
+@pytest.mark.medium
 def test_deep_nesting_is_refused_before_it_is_followed() -> None:
     """Nesting deeper than the limit is refused, however deep it goes."""
     op = txn()

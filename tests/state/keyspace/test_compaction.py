@@ -343,6 +343,7 @@ def test_past_ranges_list_deleted_and_recreated_keys_once(stored) -> None:
             assert all(chunks)
 
 
+@pytest.mark.medium
 def test_memory_is_released_after_a_large_deletion(stored) -> None:
     """Once the history of many deleted keys is gone, no dictionary is still sized for them."""
     stored.put(b"stays")

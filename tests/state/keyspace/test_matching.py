@@ -28,6 +28,7 @@ spans = st.one_of(
 )
 
 
+@pytest.mark.medium
 @given(st.lists(spans, unique=True, max_size=12), st.data())
 def test_matches_are_the_spans_that_contain_the_key(all_spans, data) -> None:
     """A key matches each span that contains it once, also after others were taken out."""
@@ -63,6 +64,7 @@ class CountedKey(bytes):
         return bytes(self) < other
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("order", ["rising", "falling", "mixed"])
 def test_matching_does_not_scan_unrelated_ranges(order: str) -> None:
     """With ten thousand ranges, matching a key outside them or in one of them takes a few

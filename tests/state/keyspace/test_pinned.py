@@ -123,6 +123,7 @@ def outcome_to(found: list[RangeResult], steps: Steps[RangeResult]) -> Iterator[
     found.append((yield from steps))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(3))
 def test_a_large_range_is_answered_as_a_small_one(seed: int) -> None:
     """Order, limit, filters and counts are the same, though others write meanwhile."""

@@ -189,6 +189,7 @@ def whole_state(machine: Machine) -> dict[str, Any]:
     }
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("format", [1, FORMAT])
 @pytest.mark.parametrize("has_users", [False, True])
 def test_batches_give_the_same_result_as_the_general_path(format: int, has_users: bool):
@@ -358,6 +359,7 @@ class MixedLog:
                 self.releases.append(release(str(namespace), str(names[0]), *holder))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("format", "limits"),
     [
@@ -425,6 +427,7 @@ def test_batches_contain_nothing_for_the_event_log():
     assert operations.isdisjoint(reported)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", ["topic", "holder", "instance"])
 def test_a_command_that_raises_fails_alone(kind: str):
     """A record that can't be decoded fails the commands that read it, as it does outside a batch,
@@ -459,6 +462,7 @@ def test_a_command_that_raises_fails_alone(kind: str):
     assert machine.chain == log.judge.chain
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("damaged", range(1, 9))
 def test_a_publish_that_pushes_out_several_meets_the_same_damage(damaged: int):
     """Members batch the log differently, so both ways must decode the same messages."""

@@ -211,6 +211,7 @@ def test_a_retry_gets_the_whole_error(member: SteppedMember) -> None:
     )
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("limit", "size"), [("RECORDS_MAX", 1), ("TABLE_BYTES_MAX", 10)])
 def test_an_overflow_touches_few_clients(
     monkeypatch: pytest.MonkeyPatch, limit: str, size: int

@@ -183,6 +183,7 @@ def test_session_that_ended_cannot_acquire():
     assert isinstance(member.refusal(LockAcquire("default", "l", 6, "me")), SessionNotFound)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("format", [1, FORMAT])
 def test_a_full_keyspace_rejects_growth(format: int):
     """At the quota writes are rejected with NOSPACE, in every form and whatever their size."""

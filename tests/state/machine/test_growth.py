@@ -145,6 +145,7 @@ def test_every_command_of_the_core_has_a_bound():
     assert {tag_of(kind) for kind in others} - BOUNDED_OTHERWISE.keys() == set()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", MAY_GROW, ids=tag_of)
 def test_every_command_of_a_domain_has_a_bound(cluster: Cluster, kind: Any):
     """Whatever a command writes, in the way that it declares, is refused beyond the bounds."""
@@ -325,6 +326,7 @@ def test_the_reserve_lies_above_records_that_the_quota_has_inherited(cause: str)
     assert isinstance(member.refusal(MessageTake(NS, "g", ANA)), NoSpace)
 
 
+@pytest.mark.medium
 def test_no_index_is_built_while_the_reserve_is_used_up(cluster: Cluster):
     """Each group with a wildcard would add a record for each topic; it catches up afterwards."""
     for number in range(600):
@@ -339,6 +341,7 @@ def test_no_index_is_built_while_the_reserve_is_used_up(cluster: Cluster):
     assert cluster.group("g").patterns[0].is_surveyed
 
 
+@pytest.mark.medium
 def test_deferred_indexing_waits_while_the_reserve_is_used_up(cluster: Cluster):
     """One batch of publishes would add a record for each of its topics and each group."""
     for number in range(20):
@@ -404,6 +407,7 @@ def test_the_sessions_of_one_user_have_a_share_of_the_quota(cluster: Cluster, wh
     assert keyspace.leases.record_bytes == 0
 
 
+@pytest.mark.medium
 def test_memberships_of_groups_stay_within_the_share(cluster: Cluster):
     """Most of their records are not attached to the session."""
     quota = 8 * QUOTA

@@ -69,6 +69,7 @@ def begin(member: SteppedMember, body: object):
     return answer
 
 
+@pytest.mark.medium
 def test_reads_between_slices_see_the_published_state():
     """Between the slices of a large delete every read sees all keys, at the old revision."""
     member = filled()
@@ -100,6 +101,7 @@ def test_small_entries_are_applied_in_bounded_batches():
     assert sum(bool(answer.outcomes) for answer in answers) == SINGLE_ENTRIES_MAX
 
 
+@pytest.mark.medium
 def test_ticks_and_proposals_pass_between_slices():
     """Between slices time passes, reads are confirmed and proposals are taken in, in order."""
     member = filled()
@@ -185,6 +187,7 @@ def test_a_half_applied_entry_is_redone_after_a_crash():
     assert len(member.published[-1][1]) == COUNT
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", ["close", "delete"])
 def test_a_state_saved_between_slices_omits_the_entry(kind: str):
     """Whenever it is saved, as for a snapshot, the entry can be applied to what was saved."""
@@ -229,6 +232,7 @@ def test_a_rejected_large_command_changes_nothing(body: object, error: type[Exce
         assert after[name] == before[name]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", ["revoke", "close", "expire"])
 def test_large_lease_ends_in_slices(kind: str):
     """A lease with many keys ends in slices, with all its keys and hooks in one revision."""

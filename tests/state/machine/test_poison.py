@@ -20,6 +20,7 @@ from tests.support.stepped import SteppedMember, state_of
 BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("examples", [8, pytest.param(40, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("kind", BODIES, ids=lambda kind: kind.__name__)
 def test_no_command_stops_a_member(kind: type[Struct], examples: int):

@@ -48,6 +48,7 @@ def rewind(member: SteppedMember, how: str) -> None:
         member.restart(saves=True)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("how", ["at once", "replay", "reload"])
 @pytest.mark.parametrize(
     "body",

@@ -1,5 +1,7 @@
 """Timers: replicated records that the leader times, with generations against late firing."""
 
+import pytest
+
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.timers import STALE_SKIPS_MAX, DeadlineClock
 from coordinator.wire.command import TimerFire
@@ -94,6 +96,7 @@ def test_new_leader_starts_the_full_duration():
     assert state_of(member.reloaded()) == state_of(member.machine)
 
 
+@pytest.mark.medium
 def test_cancelled_deadlines_do_not_accumulate():
     """Timers and leases that end long before their deadline leave no state at the leader."""
     member = SteppedMember((PROBE,))

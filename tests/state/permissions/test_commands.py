@@ -79,6 +79,7 @@ def may(member: SteppedMember, user: str, body: Any, scope: str = "") -> bool:
 # ---------------------------------------------------------------- denied unless allowed
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", BODIES, ids=lambda kind: kind.__name__)
 def test_a_user_without_a_role_changes_nothing(kind: type[Struct]):
     """Every command of an anonymous caller or a user without a role is denied and changes

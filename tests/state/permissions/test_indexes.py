@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import combinations, islice
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +13,8 @@ from coordinator.state.permissions.role_rules import mapped_roles, token_scope
 from coordinator.state.permissions.store import AuthStore
 from coordinator_sdk.protocol.auth import DomainPermission
 from tests.support.steps import steps_of
+
+pytestmark = pytest.mark.medium
 
 TEXTS = st.text("ab*", max_size=3)
 READ = "lock:read"

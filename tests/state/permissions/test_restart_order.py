@@ -8,6 +8,7 @@ from coordinator_sdk import Client
 USERS = ("zoe", "ana", "max")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("deleted", ["role", "user"])
 async def test_a_deletion_that_changes_several_records_is_hashed_alike(tmp_path, deleted):
     """Tables are loaded in another order than that of creation; the replay has the same chain."""

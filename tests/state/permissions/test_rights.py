@@ -24,6 +24,7 @@ def named(key: bytes, range_end: bytes) -> set[bytes]:
     return {one for one in UNIVERSE if key <= one and (range_end == b"\0" or one < range_end)}
 
 
+@pytest.mark.medium
 @given(st.lists(RANGES, max_size=5), RANGES)
 def test_a_range_is_covered_if_all_its_keys_are(ranges, wanted):
     """Intervals cover a range if and only if together they hold every key of it."""
@@ -58,6 +59,7 @@ def test_read_and_write_permissions_are_independent(permissions):
         assert rights.may_write(key) == (Access.WRITE in about or Access.READWRITE in about)
 
 
+@pytest.mark.medium
 @given(st.lists(RANGES, max_size=4), st.lists(st.sampled_from(UNIVERSE), max_size=8))
 def test_checking_many_keys_equals_checking_each(ranges, keys):
     """Checking many keys at once has the same result as checking each of them."""

@@ -170,6 +170,7 @@ def test_rules_are_bounded(member: SteppedMember) -> None:
     assert isinstance(member.refusal(more, **who(member, "admin")), Exhausted)
 
 
+@pytest.mark.medium
 def test_logouts_are_bounded_and_expire() -> None:
     """One user can't use up the others' logouts, and expired ones make room."""
     store = AuthStore()

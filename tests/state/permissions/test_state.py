@@ -45,6 +45,7 @@ CHANGES = st.one_of(
 ASKERS = st.sampled_from(["", "a", "b", ROOT])
 
 
+@pytest.mark.medium
 @given(
     st.lists(st.tuples(st.one_of(CHANGES, MEETING), ASKERS), max_size=30),
     st.integers(0, 30),

@@ -185,6 +185,7 @@ def call(store: AuthStore, verb: str, args: tuple[Any, ...]) -> str:
     return ""
 
 
+@pytest.mark.medium
 @given(st.lists(STEPS, max_size=40))
 def test_the_auth_store_agrees_with_a_model(steps):
     """For any operations in any order, store and model have the same users, roles, keys, rights and
@@ -212,6 +213,7 @@ def test_the_auth_store_agrees_with_a_model(steps):
                 assert rights.may_read(key) == model.may_read(user, key)
 
 
+@pytest.mark.medium
 @given(st.lists(STEPS, max_size=30), st.integers(0, 30))
 def test_a_loaded_store_equals_the_dumped_one(steps, at):
     """Loading what was dumped, whenever, gives the same store."""

@@ -127,6 +127,7 @@ def test_the_number_of_quotas_is_limited(member: SteppedMember):
     assert member.execute(QuotaPut("7", max_bytes=1)).changed
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("change", [QuotaPut("shop", "a/", 1), QuotaRemove(prefix="a")])
 def test_a_large_prefix_is_counted_in_slices(member: SteppedMember, change: Any):
     """Until the last slice, the counters are those from before the entry."""
@@ -183,6 +184,7 @@ def random_command(rng: Random) -> Any:
     )
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(4))
 def test_counters_equal_a_recount(member: SteppedMember, seed: int):
     """That holds after every entry, after loading the state, and after a restore."""

@@ -17,6 +17,7 @@ _NAMES = st.sampled_from([b":path", b"te", b"token", b"x-custom", b"grpc-timeout
 _HEADERS = st.lists(st.tuples(_NAMES, st.binary(max_size=200)), max_size=12)
 
 
+@pytest.mark.medium
 @given(st.lists(st.tuples(_HEADERS, st.booleans(), st.integers(0, 4096)), max_size=12))
 def test_header_blocks_round_trip(
     blocks: list[tuple[list[tuple[bytes, bytes]], bool, int]],
@@ -29,6 +30,7 @@ def test_header_blocks_round_trip(
         assert [(one.name, one.value) for one in found] == headers
 
 
+@pytest.mark.medium
 @given(st.lists(st.binary(max_size=60), max_size=5))
 def test_invalid_blocks_raise_only_a_connection_error(blocks: list[bytes]) -> None:
     """Bytes that are not a valid block raise one kind of error, and no other."""

@@ -408,6 +408,7 @@ async def test_rapid_resets_are_stopped(grpc: Grpc) -> None:
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
 
+@pytest.mark.medium
 async def test_answered_calls_refill_the_frame_budget(grpc: Grpc) -> None:
     """A client that pings with every response, as Go's does, is not treated as a flood."""
     for _ in range(FRAME_BUDGET // 2 + 100):
@@ -424,6 +425,7 @@ async def test_a_silent_connection_is_closed(hasty: Running) -> None:
         assert await ended(grpc) is None
 
 
+@pytest.mark.medium
 async def test_an_idle_client_that_answers_pings_stays_connected(hasty: Running) -> None:
     """A client that answers pings may stay idle indefinitely."""
     async with connected(hasty.port) as grpc:
@@ -466,6 +468,7 @@ async def test_answers_wait_for_the_clients_windows(member: Running) -> None:
             assert frame.kind == frames.DATA
 
 
+@pytest.mark.medium
 async def test_a_slow_watcher_catches_up(member: Running) -> None:
     """A watcher that does not read grows no buffer, and later gets every event in order."""
     async with connected(member.port, greets=False) as slow, connected(member.port) as quick:
@@ -516,6 +519,7 @@ async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None
         await grpc.closed.wait()
 
 
+@pytest.mark.medium
 async def test_a_reading_client_gets_responses_of_any_size(strict: Running) -> None:
     """A client with large windows is not disconnected for data it has had no time to read."""
     async with connected(strict.port) as grpc:
@@ -560,6 +564,7 @@ async def test_a_goaway_of_the_client_closes_when_all_is_answered(grpc: Grpc) ->
     await grpc.closed.wait()
 
 
+@pytest.mark.medium
 async def test_concurrent_connections_are_independent(member: Running) -> None:
     """Connections do not disturb each other."""
 
@@ -571,6 +576,7 @@ async def test_concurrent_connections_are_independent(member: Running) -> None:
     assert await asyncio.gather(*map(one, range(20))) == [20] * 20
 
 
+@pytest.mark.medium
 async def test_unfinished_grpc_messages_are_evicted(tmp_path: Path) -> None:
     """Unfinished gRPC messages count with all other partial requests; an evicted call's error names
     the limit, and a call that ends early releases its bytes."""

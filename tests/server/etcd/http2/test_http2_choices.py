@@ -57,6 +57,7 @@ async def test_a_smaller_header_table_is_honoured(member: Running, size: int, fi
         await _stream(grpc)
 
 
+@pytest.mark.medium
 async def test_padding_is_credited_back_to_the_window(grpc: Grpc) -> None:
     """A client that pads its frames can keep sending: the stream's window is fully restored."""
     stream = grpc.open(WATCH)
@@ -130,6 +131,7 @@ async def test_undecompressable_messages_are_rejected(
     await _unary(grpc)
 
 
+@pytest.mark.medium
 async def test_only_allowed_origins_may_call_through_a_proxy(tmp_path: Path) -> None:
     """Pages whose origin is allowed may make calls through a proxy; others are refused."""
     async with (

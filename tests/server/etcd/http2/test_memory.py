@@ -137,6 +137,7 @@ _FRAMES = st.builds(
 )
 
 
+@pytest.mark.medium
 @given(st.lists(_FRAMES, max_size=30), st.integers(1, 50))
 def test_no_sequence_of_frames_breaks_the_server(sent: list[bytes], size: int) -> None:
     """Any frames, however split, result in whole frames or a close, never in a crash."""
@@ -155,6 +156,7 @@ def test_no_sequence_of_frames_breaks_the_server(sent: list[bytes], size: int) -
     in_a_loop(work)
 
 
+@pytest.mark.medium
 @given(st.binary(max_size=300), st.booleans())
 def test_random_bytes_do_not_break_the_server(data: bytes, after_preface: bool) -> None:
     """Meaningless bytes end the connection, and nothing else."""

@@ -94,6 +94,7 @@ def test_a_wildcard_in_the_name_removes_no_other_namespace() -> None:
     assert contents(member) == before
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("count", "size"), [(3 * removal.SLICE_MAX, 1), (30, 200_000)])
 def test_entries_are_bounded(count: int, size: int) -> None:
     """No entry deletes more than a slice, in number or in bytes."""
