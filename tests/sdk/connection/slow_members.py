@@ -13,6 +13,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 from unittest.mock import patch
 
+from websockets.server import ServerProtocol
+
 from coordinator.server.websocket.handshake import frame_head
 from coordinator_sdk import Client
 from coordinator_sdk._connection import clock
@@ -60,6 +62,10 @@ class Member:
         await asyncio.sleep(self._busy_until - loop.time())
         transport: Any = Transport(self, socket)
         self.transports.append(transport)
+        # The library reads frames only after it has read the response to its handshake.
+        response = ServerProtocol().accept(socket._core.connect())
+        socket._core.receive_data(response.serialize())
+        socket._core.events_received()
         socket._transport, socket._is_open = transport, True
         socket.stepped_at = clock.now()
         await asyncio.sleep(self.greeting_seconds)
