@@ -32,6 +32,8 @@ STARTERS: Final = frozenset(
     }
 )
 """The classes and functions outside the tests that start a member."""
+SDK_FIXTURES: Final = "coordinator_sdk.pytest_plugin"
+"""The module of the fixtures that start a member for the tests of applications."""
 UNEXPECTED: Final = (
     "this test starts a member, but the engine passes would deselect it: import what starts the "
     f"member at the top of its module, or add that to {__name__}.STARTERS"
@@ -78,7 +80,7 @@ def _leads_to_starter(root: FunctionType | type) -> bool:
     pending = [root]
     while pending:
         definition = pending.pop()
-        if definition in STARTERS:
+        if definition in STARTERS or definition.__module__ == SDK_FIXTURES:
             return True
         found = _references(definition) - seen
         seen |= found
