@@ -1,4 +1,4 @@
-"""One quick pass through the dashboard, which `make test` runs wherever there is a browser."""
+"""One quick pass through the dashboard, wherever there is a browser."""
 
 from __future__ import annotations
 
