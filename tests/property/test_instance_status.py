@@ -57,7 +57,7 @@ class World:
 
     closed = closing = False
     hello = SimpleNamespace(features=["one-instance", "probing"])
-    journal = SimpleNamespace(report=lambda *args, **facts: None)
+    reporter = SimpleNamespace(report=lambda *args, **facts: None)
     policy = RetryPolicy()
     followed = 0
 
