@@ -63,6 +63,10 @@ async def test_a_restart_keeps_the_services_in_traffic(member, tmp_path):
 
 
 async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
+    # The production profile enables authentication at the first start. An agent that connected
+    # just before that would open a session that its user does not own.
+    member.start()
+    member.kill()
     with AgentProcess(tmp_path / "agent", member.url, "--session-ttl=600") as agent:
         agent.register("web", Check={"TTL": "10m", "Status": "passing"})
         assert agent.http.get("health/service/web").status_code == 503
