@@ -103,18 +103,18 @@ class Work:
 class TaskThread(threading.Thread):
     """Runs the calls of the current task one after another, and ends with that task.
 
-    So thread-local resources, such as a database connection, serve many calls.
+    So thread-local resources, such as a database connection, serve many calls. The thread is
+    replaced after a call that fails, because such a resource may be broken for good.
 
     Attributes:
         is_busy: Whether a call is running.
     """
 
-    def __init__(self, name: str, task: asyncio.Task[Any]) -> None:
+    def __init__(self, name: str) -> None:
         super().__init__(name=name, daemon=True)
         self.is_busy = False
         self.calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self.start()
-        task.add_done_callback(lambda _: self.calls.put(None))
 
     def run(self) -> None:
         for call in iter(self.calls.get, None):
@@ -127,13 +127,26 @@ class TaskThread(threading.Thread):
 _task_threads = WeakKeyDictionary["asyncio.Task[Any]", TaskThread]()
 
 
+def _thread_of(task: asyncio.Task[Any], name: str) -> TaskThread:
+    if task not in _task_threads:
+        _task_threads[task] = TaskThread(name)
+        task.add_done_callback(_end_thread)
+    return _task_threads[task]
+
+
+def _end_thread(task: asyncio.Task[Any]) -> None:
+    task.remove_done_callback(_end_thread)
+    if (thread := _task_threads.pop(task, None)) is not None:
+        thread.calls.put(None)
+
+
 async def call_in_thread(
     function: Callable[[], object], name: str, *, on_end: Callable[[], None] | None = None
 ) -> None:
-    """Call a function in a daemon thread; the loop's small executor is needed for DNS lookups.
+    """Call a function in a daemon thread, which cannot delay the exit of the process.
 
     ``on_end`` is called in the event loop when the function has ended, even if this call was
-    cancelled. A task that passes it must wait for that, and gets the same thread for each call.
+    cancelled. A task that passes it must wait for that, and keeps its thread until a call fails.
 
     Raises:
         RuntimeError: Replaces an exception that would stop or confuse the event loop, such as
@@ -141,9 +154,12 @@ async def call_in_thread(
     """
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
+    task = asyncio.current_task()
 
     def settle(error: BaseException | None) -> None:
         if on_end is not None:
+            if error is not None and task is not None:
+                _end_thread(task)
             on_end()
         if ended.done():
             return
@@ -169,14 +185,12 @@ async def call_in_thread(
         with suppress(RuntimeError):  # the loop has been closed
             loop.call_soon_threadsafe(settle, error)
 
-    target, task = partial(copy_context().run, run), asyncio.current_task()
+    target = partial(copy_context().run, run)
     try:
         if on_end is None or task is None:
             threading.Thread(target=target, name=name, daemon=True).start()
         else:
-            if task not in _task_threads:
-                _task_threads[task] = TaskThread(name, task)
-            _task_threads[task].calls.put(target)
+            _thread_of(task, name).calls.put(target)
     except RuntimeError as error:  # The process cannot have another thread.
         settle(error)
     await ended
