@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import random
 import warnings
 import weakref
 from functools import partial
@@ -19,6 +18,7 @@ from ._connection.events import EventReporter
 from ._connection.identity import CredentialProvider
 from ._connection.tls import TlsContexts
 from ._parts.part import ClientPart, lazy_part
+from ._randomness import generator
 from ._workers import sigterm
 from ._workers.registry import DEFAULT_GRACE, Workers
 from ._workers.worker import grace_after
@@ -233,7 +233,7 @@ class Client(AsyncOnly, ExplainsAttributes):
             part._start_workers()
 
     def _new_link(self) -> ClusterConnection:
-        credentials = CredentialProvider(self._credential, random.random)
+        credentials = CredentialProvider(self._credential, generator.random)
         kind = ClusterConnection
         if self._reporter.telemetry:
             from ._connection.measured import MeasuredConnection

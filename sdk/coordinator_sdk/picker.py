@@ -6,7 +6,6 @@ more than its share of the calls in flight. Instances that keep failing are ejec
 
 from __future__ import annotations
 
-import random as _random
 from dataclasses import dataclass
 from threading import RLock
 from typing import TYPE_CHECKING, Final
@@ -14,6 +13,7 @@ from urllib.parse import urlsplit
 
 from ._base.arguments import to_str_list
 from ._connection.clock import now as _now
+from ._randomness import generator
 from .errors import InvalidRequest, NoInstance
 from .protocol.services import PASSING, WARNING, Instance
 
@@ -90,7 +90,7 @@ class Picker:
         tags: Sequence[str] = (),
         version: str = "",
         now: Callable[[], float] = _now,
-        random: Callable[[], float] = _random.random,
+        random: Callable[[], float] = generator.random,
     ) -> None:
         """Create a picker.
 

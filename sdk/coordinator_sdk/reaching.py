@@ -11,6 +11,8 @@ from functools import partial
 from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from ._threads import run_in_thread
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
@@ -34,8 +36,7 @@ async def addresses_of(host: str, port: int) -> list[Address]:
     try:
         resolved = look_up(flags=socket.AI_NUMERICHOST)  # A literal address needs no DNS.
     except OSError:
-        loop = asyncio.get_running_loop()
-        resolved = await loop.getaddrinfo(name, port, type=socket.SOCK_STREAM)
+        resolved = await run_in_thread(look_up)
     addresses: list[Address] = [(family, sockaddr) for family, _, _, _, sockaddr in resolved]
     first = [address for address in addresses if address[0] == addresses[0][0]]
     others = [address for address in addresses if address[0] != addresses[0][0]]
@@ -98,14 +99,18 @@ def _summary(errors: Sequence[OSError]) -> OSError:
     return kind("; ".join(map(str, errors)) or "no such host")
 
 
-async def connect(host: str, port: int) -> socket.socket:
+async def connect(host: str, port: int, *, timeout: float | None = None) -> socket.socket:
     """Return a socket connected to whichever address of a host answers first.
+
+    The ``timeout``, in seconds, starts after the lookup, so slow DNS only delays the connection.
 
     Raises:
         OSError: No address answers.
     """
     addresses = await addresses_of(host, port)
-    return await first_of([partial(_open, *address) for address in addresses], socket.socket.close)
+    attempts = [partial(_open, *address) for address in addresses]
+    async with asyncio.timeout(timeout):
+        return await first_of(attempts, lambda connection: connection.close())
 
 
 async def _open(family: socket.AddressFamily, sockaddr: tuple[Any, ...]) -> socket.socket:

@@ -7,12 +7,12 @@ with the greeting, so that it costs no round trip; nothing else is sent until bo
 from __future__ import annotations
 
 import asyncio
-import random
 import sys
 from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from .._randomness import generator
 from .._version import __version__
 from ..errors import ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.auth import Login
@@ -155,7 +155,7 @@ class Authentication:
         if failure is not None:
             self._failures += 1
             self._failure = failure
-            self._retry_at = now() + self._policy.pause(self._failures, random.random)
+            self._retry_at = now() + self._policy.pause(self._failures, generator.random)
             credentials.postpone(self._retry_at, failure)
         if self._conversation.greeted:
             if failure is None or isinstance(failure, Unauthenticated):

@@ -7,10 +7,10 @@ futures in bulk; no call needs its own task or timer.
 from __future__ import annotations
 
 import asyncio
-import random
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated
+from .._randomness import generator
+from ..errors import ClientClosed, ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.cluster import ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from .authentication import Authentication
@@ -77,7 +77,7 @@ class ClusterConnection(LoopBound):
         spread: Spread,
     ) -> None:
         super().__init__()
-        self.conversation: Conversation = Conversation(policy, random.random)
+        self.conversation: Conversation = Conversation(policy, generator.random)
         self.renewals: LeaseRenewals = LeaseRenewals()
         self.heartbeat: Heartbeat = Heartbeat(self.conversation, self.renewals, now)
         self.hello: HelloResult | None = None
@@ -470,13 +470,22 @@ class ClusterConnection(LoopBound):
     async def _run(self) -> None:
         rounds = 0
         while not self.closed:
-            socket = await self.connector.connect(rounds)
+            try:
+                socket = await self.connector.connect(rounds)
+            except Exception as crash:
+                # Callers would otherwise time out, with an error that blames the server.
+                error = ConnectFailed(f"the client failed while connecting: {crash!r}")
+                error.__cause__ = crash
+                await self.on_refused(error)
+                rounds += 1
+                await asyncio.sleep(self.connector.backoff(rounds))
+                continue
             self._on_disconnect(await socket.lost)
             if self._is_moving:
                 self._is_moving = False
                 rounds = 0
                 if self._leader_search.rounds:  # Many clients waited for this leader: spread them.
-                    await asyncio.sleep(self.policy.pause(1, random.random))
+                    await asyncio.sleep(self.policy.pause(1, generator.random))
             else:
                 if self.standby.endpoint is None:
                     self._rotation.fail_over()
@@ -496,7 +505,7 @@ class ClusterConnection(LoopBound):
         return socket
 
     async def on_refused(self, error: CoordinatorError) -> None:
-        """Fail all calls, because the cluster has refused this client."""
+        """Fail all calls, because the cluster has refused this client or connecting has crashed."""
         self.conversation.fail_all(error)
         if self._ready is not None and not self._ready.done():
             self._ready.set_exception(error)

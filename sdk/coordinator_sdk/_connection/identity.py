@@ -6,11 +6,11 @@ only outside code called from here is the function of a `Token`.
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import time
 from typing import TYPE_CHECKING, Any
 
+from .._threads import run_in_thread
 from ..credentials import ApiKey, Credential, Password, Token
 from ..errors import (
     Conflict,
@@ -246,7 +246,7 @@ async def _fetch_token(auth: Token) -> str:
         if inspect.iscoroutinefunction(text):
             text = text()
         elif callable(text):
-            text = await asyncio.to_thread(text)
+            text = await run_in_thread(text)
         if inspect.isawaitable(text):
             text = await text
     except Exception as error:

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeGuard
 
+from .._randomness import generator
 from ..errors import (
     ClientError,
     ClusterMismatch,
@@ -100,7 +100,7 @@ class Connector:
     def backoff(self, rounds: int) -> float:
         """Return the pause after a round; shorter when a session is about to expire."""
         longest = self._connection.renewals.longest_pause(now())
-        return self._connection.policy.pause(rounds, random.random, longest)
+        return self._connection.policy.pause(rounds, generator.random, longest)
 
     def timeout_error(self) -> ConnectFailed:
         """Return the error for a caller whose connect timeout has passed."""

@@ -93,8 +93,7 @@ class WebSocket(asyncio.Protocol):
             name: The name expected in the server's certificate.
             tcp_s: The timeout of the TCP connection, which costs a member nothing until it exists.
         """
-        async with asyncio.timeout(tcp_s):
-            connection = await connect(self.endpoint.host, self.endpoint.port)
+        connection = await connect(self.endpoint.host, self.endpoint.port, timeout=tcp_s)
         loop = asyncio.get_running_loop()
         await loop.create_connection(
             lambda: self, sock=connection, ssl=context, server_hostname=name if context else None

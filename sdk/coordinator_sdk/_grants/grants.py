@@ -8,7 +8,6 @@ is the code inside the ``with``.
 from __future__ import annotations
 
 import asyncio
-import random
 from itertools import count
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
@@ -21,6 +20,7 @@ from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._parts.release_retry import release_in_background, send_release
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
+from .._randomness import generator
 from ..errors import (
     AcquireTimeout,
     CoordinatorError,
@@ -383,7 +383,7 @@ class Grant(Held, WarnsIfUnused):
         if self._leave_request is not None:
             self._leave_request.take("")
         self._token = self._position = 0
-        self._ticket = f"{_SDK_TICKET}{random.getrandbits(64):016x}"
+        self._ticket = f"{_SDK_TICKET}{generator.getrandbits(64):016x}"
         if self._given_owner is None:
             task = asyncio.current_task()
             name = self._owner_prefix or (task.get_name()[:48] if task else "task")

@@ -1,9 +1,9 @@
 """Pauses that grow while an operation keeps failing."""
 
 import asyncio
-import random
 
 from .._connection.endpoints import RetryPolicy
+from .._randomness import generator
 
 
 class Backoff:
@@ -20,7 +20,7 @@ class Backoff:
     def next_pause(self) -> float:
         """Count a failure, and return the seconds to wait before the next attempt."""
         self.failures += 1
-        return self._policy.pause(self.failures, random.random)
+        return self._policy.pause(self.failures, generator.random)
 
     async def sleep(self) -> None:
         """Count a failure, and wait until the next attempt is due."""

@@ -13,6 +13,7 @@ from .._base.arguments import Duration, key_range, to_bytes, to_seconds, to_str_
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.clock import now
 from .._parts.backoff import Backoff, doubling
+from .._threads import run_in_thread
 from ..errors import (
     ClientClosed,
     ClusterMismatch,
@@ -574,7 +575,7 @@ class Cache(WarnsIfUnused):
         if self._file is None:
             return
         try:
-            stored = await asyncio.to_thread(self._file.read)
+            stored = await run_in_thread(self._file.read)
         except (OSError, ValueError) as error:
             _log.warning("the local copy in %s is not used: %s", self._file.path, error)
             return
@@ -602,7 +603,7 @@ class Cache(WarnsIfUnused):
                 self._retain_seconds,
             )
         try:
-            await asyncio.to_thread(self._file.write, stored)
+            await run_in_thread(self._file.write, stored)
         except (OSError, ValueError) as error:
             if not self._stored_at:  # Warn only on the first attempt.
                 _log.warning("the local copy cannot be saved in %s: %s", self._file.path, error)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-import random
 from typing import TYPE_CHECKING, Final
 
 from .._connection.calls import NO_RETRY, PendingCall, Sink, decode_nothing
 from .._connection.clock import now
+from .._randomness import generator
 from ..errors import ConnectionLost, CoordinatorError, UpgradeNeeded
 from ..protocol.cluster import JOINT_PROGRESS
 from ..protocol.kv import JOINT_PROGRESS_MAX, Progress
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from .._connection.connection import ClusterConnection
     from ._copy import LocalCopy
 
-_PHASE: Final = random.random()
+_PHASE: Final = generator.random()
 """Offset of the polls: the copies of one process poll in one frame, while processes spread out."""
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from .._base.arguments import to_str_list
 from .._connection.connection import now
 from .._parts.part import ClientPart
+from .._threads import run_in_thread
 from ..protocol.audit import (
     Blame,
     BlameLine,
@@ -425,7 +426,7 @@ class Cluster(ClientPart):
         """
         download = Download(self._link, on_progress)
         try:
-            return await asyncio.to_thread(download.run, target)
+            return await run_in_thread(download.run, target)
         except asyncio.CancelledError:
             download.stop()
             raise

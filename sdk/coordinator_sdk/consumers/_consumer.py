@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 import weakref
 from collections import deque
 from functools import partial
@@ -23,6 +22,7 @@ from .._connection.failures import TRANSIENT_ERRORS
 from .._connection.process import process_facts
 from .._parts.backoff import Backoff
 from .._parts.timeouts import NO_TIMEOUT
+from .._randomness import generator
 from .._workers.reads import current_taker, record_read
 from .._workers.worker import Worker, grace_after
 from ..errors import (
@@ -310,7 +310,7 @@ class Consumer(WarnsIfUnused):
             self._refused_since = moment
         seconds = min(shortest + moment - self._refused_since, longest)
         self._refused_until = moment + 2 * seconds
-        return round(1000 * seconds * random.uniform(1, 1.25))
+        return round(1000 * seconds * generator.uniform(1, 1.25))
 
     def __aiter__(self) -> Self:
         return self

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import json
 import logging
-import random
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +21,7 @@ from .._parts.callback_stream import wait_for_item
 from .._parts.listing import Grants
 from .._parts.release_retry import release_in_background
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
+from .._randomness import generator
 from .._workers import sigterm
 from .._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from .._workers.worker import Worker
@@ -88,7 +88,7 @@ class Run(Held):
     _lost_error_type = JobLost
 
     def __init__(self, jobs: Jobs, name: str, work: str, timeout: float | None, ttl: float) -> None:
-        super().__init__(jobs, name, f"run-{random.getrandbits(64):016x}")
+        super().__init__(jobs, name, f"run-{generator.getrandbits(64):016x}")
         self._jobs = jobs
         self._work = work
         self._timeout = timeout

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
@@ -15,6 +14,8 @@ from .._base.arguments import to_str_dict, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
 from .._parts.backoff import Backoff
+from .._randomness import generator
+from .._threads import run_in_thread
 from ..errors import (
     ClientClosed,
     ClusterMismatch,
@@ -187,7 +188,7 @@ class Registration(WarnsIfUnused):
         """The status and reason of each check that does not pass, by its name."""
         self._awaits_probe = body.probe is not None and body.status == CRITICAL
         """Whether ``critical`` was given only to wait for the first probe."""
-        self._incarnation = [f"{random.getrandbits(64):016x}"]
+        self._incarnation = [f"{generator.getrandbits(64):016x}"]
         self._renews = 0
         """The session of its last registration in this cluster."""
         self._sending = asyncio.Lock()
@@ -517,9 +518,9 @@ class Registration(WarnsIfUnused):
 
     async def _register(self) -> None:
         if not self._body.instance:  # chosen here, so that an unanswered registration can be undone
-            self._body.instance = f"{random.getrandbits(64):016x}"
+            self._body.instance = f"{generator.getrandbits(64):016x}"
         if self._serves_port:
-            self._incarnation = await asyncio.to_thread(listening_sockets, self._body.port)
+            self._incarnation = await run_in_thread(listening_sockets, self._body.port)
         while True:
             try:
                 session = await self._sessions._borrow(self._ttl)

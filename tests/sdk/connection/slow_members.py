@@ -132,6 +132,7 @@ def play(scene: Callable[[list[Member]], Awaitable[Any]]) -> Any:
 
     with (
         patch.object(clock, "_read", loop.time),
+        patch.multiple(random.SystemRandom, random=random.random, getrandbits=random.getrandbits),
         patch.object(WebSocket, "dial", dial),
         patch.object(WebSocket, "send", lambda socket, payload: socket._transport.send(payload)),
         patch.object(WebSocket, "close", lambda socket: socket._transport.abort()),
