@@ -104,7 +104,7 @@ class TaskThread(threading.Thread):
     """Runs the calls of the current task one after another, and ends with that task.
 
     So thread-local resources, such as a database connection, serve many calls. The thread is
-    replaced after a call that fails, because such a resource may be broken for good.
+    replaced after a call that raises, because such a resource may be broken for good.
 
     Attributes:
         is_busy: Whether a call is running.
@@ -146,7 +146,7 @@ async def call_in_thread(
     """Call a function in a daemon thread, which cannot delay the exit of the process.
 
     ``on_end`` is called in the event loop when the function has ended, even if this call was
-    cancelled. A task that passes it must wait for that, and keeps its thread until a call fails.
+    cancelled. A task that passes it must wait for that, and keeps its thread until a call raises.
 
     Raises:
         RuntimeError: Replaces an exception that would stop or confuse the event loop, such as
@@ -156,9 +156,9 @@ async def call_in_thread(
     ended: asyncio.Future[None] = loop.create_future()
     task = asyncio.current_task()
 
-    def settle(error: BaseException | None) -> None:
+    def settle(error: BaseException | None, has_raised: bool = False) -> None:
         if on_end is not None:
-            if error is not None and task is not None:
+            if has_raised and task is not None:
                 _end_thread(task)
             on_end()
         if ended.done():
@@ -170,6 +170,7 @@ async def call_in_thread(
 
     def run() -> None:
         error: BaseException | None = None
+        has_raised = False
         try:
             function()
         except SystemExit as exited:
@@ -177,13 +178,14 @@ async def call_in_thread(
                 error = RuntimeError(f"it ended with {exited!r}")
         except Exception as raised:
             error = raised
+            has_raised = True
             if isinstance(raised, StopIteration):  # a future cannot hold it
                 error = RuntimeError(f"it raised {raised!r}")
                 error.__cause__ = raised
         except BaseException as raised:
             error = RuntimeError(f"it raised {raised!r}")
         with suppress(RuntimeError):  # the loop has been closed
-            loop.call_soon_threadsafe(settle, error)
+            loop.call_soon_threadsafe(settle, error, has_raised)
 
     target = partial(copy_context().run, run)
     try:
