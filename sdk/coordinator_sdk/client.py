@@ -16,9 +16,9 @@ from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import EventReporter
 from ._connection.identity import CredentialProvider
+from ._connection.process import generator
 from ._connection.tls import TlsContexts
 from ._parts.part import ClientPart, lazy_part
-from ._randomness import generator
 from ._workers import sigterm
 from ._workers.registry import DEFAULT_GRACE, Workers
 from ._workers.worker import grace_after

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from ._base.arguments import to_str_list
 from ._connection.clock import now as _now
-from ._randomness import generator
+from ._connection.process import generator
 from .errors import InvalidRequest, NoInstance
 from .protocol.services import PASSING, WARNING, Instance
 

@@ -11,8 +11,6 @@ from functools import partial
 from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from ._threads import run_in_thread
-
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
@@ -36,6 +34,8 @@ async def addresses_of(host: str, port: int) -> list[Address]:
     try:
         resolved = look_up(flags=socket.AI_NUMERICHOST)  # A literal address needs no DNS.
     except OSError:
+        from ._threads import run_in_thread  # Loaded only by programs that use host names.
+
         resolved = await run_in_thread(look_up)
     addresses: list[Address] = [(family, sockaddr) for family, _, _, _, sockaddr in resolved]
     first = [address for address in addresses if address[0] == addresses[0][0]]

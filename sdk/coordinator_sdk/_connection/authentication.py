@@ -12,7 +12,6 @@ from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from .._randomness import generator
 from .._version import __version__
 from ..errors import ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.auth import Login
@@ -20,6 +19,7 @@ from ..protocol.codec import MSGPACK
 from .calls import NO_RETRY, PendingCall, note_failure
 from .clock import now
 from .conversation import NEVER
+from .process import generator
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._randomness import generator
 from ..errors import ClientClosed, ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.cluster import ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
@@ -23,6 +22,7 @@ from .framing import frame
 from .heartbeat import Heartbeat
 from .leader_search import Leaderless, LeaderSearch
 from .loop_bound import LoopBound
+from .process import generator
 from .reconnect import Connector
 from .renewal import LeaseRenewals
 from .standby import Spread, Standby

@@ -10,7 +10,6 @@ import inspect
 import time
 from typing import TYPE_CHECKING, Any
 
-from .._threads import run_in_thread
 from ..credentials import ApiKey, Credential, Password, Token
 from ..errors import (
     Conflict,
@@ -246,6 +245,8 @@ async def _fetch_token(auth: Token) -> str:
         if inspect.iscoroutinefunction(text):
             text = text()
         elif callable(text):
+            from .._threads import run_in_thread  # Loaded only for a synchronous token function.
+
             text = await run_in_thread(text)
         if inspect.isawaitable(text):
             text = await text

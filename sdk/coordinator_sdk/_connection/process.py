@@ -5,12 +5,16 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import random
 import threading
 import weakref
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+generator = random.SystemRandom()
+"""Draws identifiers and jitter, which differ even between processes that are seeded or forked."""
 
 
 def process_facts() -> tuple[str, str, int]:

@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeGuard
 
-from .._randomness import generator
 from ..errors import (
     ClientError,
     ClusterMismatch,
@@ -23,6 +22,7 @@ from ..errors import (
 from .clock import now
 from .connect_timeouts import ATTEMPT_SECONDS_MAX, ConnectTimeouts
 from .failures import TRANSIENT_ERRORS, connect_error
+from .process import generator
 from .tls import explain_tls_error, handshake_limit
 
 if TYPE_CHECKING:

@@ -18,9 +18,9 @@ from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
+from .._connection.process import generator
 from .._parts.release_retry import release_in_background, send_release
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
-from .._randomness import generator
 from ..errors import (
     AcquireTimeout,
     CoordinatorError,

@@ -3,7 +3,7 @@
 import asyncio
 
 from .._connection.endpoints import RetryPolicy
-from .._randomness import generator
+from .._connection.process import generator
 
 
 class Backoff:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from .._connection.calls import NO_RETRY, PendingCall, Sink, decode_nothing
 from .._connection.clock import now
-from .._randomness import generator
+from .._connection.process import generator
 from ..errors import ConnectionLost, CoordinatorError, UpgradeNeeded
 from ..protocol.cluster import JOINT_PROGRESS
 from ..protocol.kv import JOINT_PROGRESS_MAX, Progress

@@ -19,10 +19,9 @@ from .._connection.calls import LEAVE_SECONDS, note_failure
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
-from .._connection.process import process_facts
+from .._connection.process import generator, process_facts
 from .._parts.backoff import Backoff
 from .._parts.timeouts import NO_TIMEOUT
-from .._randomness import generator
 from .._workers.reads import current_taker, record_read
 from .._workers.worker import Worker, grace_after
 from ..errors import (

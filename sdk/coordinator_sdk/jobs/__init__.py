@@ -15,13 +15,13 @@ from .._base import work as _work
 from .._base.arguments import Duration, check_seconds, check_timeout, check_ttl, to_milliseconds
 from .._base.work import Work, enclosing_jobs, error_text
 from .._connection.calls import note_failure
+from .._connection.process import generator
 from .._grants.cancel_on_loss import Body
 from .._grants.grants import Held
 from .._parts.callback_stream import wait_for_item
 from .._parts.listing import Grants
 from .._parts.release_retry import release_in_background
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
-from .._randomness import generator
 from .._workers import sigterm
 from .._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from .._workers.worker import Worker

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from .._base.arguments import to_str_dict, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
+from .._connection.process import generator
 from .._parts.backoff import Backoff
-from .._randomness import generator
 from .._threads import run_in_thread
 from ..errors import (
     ClientClosed,
