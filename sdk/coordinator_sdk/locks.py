@@ -14,6 +14,7 @@ from ._base.unused_warnings import warn_if_unused
 from ._grants.callers import encloses
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
+from ._grants.time_limit import check_time_limit
 from .errors import (
     AcquireTimeout,
     Conflict,
@@ -24,6 +25,7 @@ from .errors import (
     NotApplied,
     NotHeld,
     PermissionDenied,
+    SessionLost,
     UnknownOperation,
     UpgradeNeeded,
     WouldDeadlock,
@@ -76,6 +78,13 @@ _UNUSED_TOKEN = 1
 """A fencing token that no grant has."""
 
 
+class _Unanswered(ConnectionLost, SessionLost, code=""):
+    """The cluster did not answer a single attempt to acquire.
+
+    An outage ends either the attempt or its session first, so programs catch either error.
+    """
+
+
 class _Acquirable(Grant):
     """The acquire and release methods that locks and semaphores share."""
 
@@ -109,17 +118,50 @@ class _Acquirable(Grant):
 
         Raises:
             ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
+                The error is also a `SessionLost`.
         """
         try:
             await self._acquire(0)
         except AcquireTimeout as error:
             if self._is_unanswered:
-                raise ConnectionLost(
-                    f"{self._full_name}: the cluster did not respond, so it is unknown whether "
-                    "the lock is free"
-                ) from error
+                raise self._unanswered_error() from error
             return False
+        except SessionLost as error:
+            if self._session is not None and self._session.is_ended:  # This is no outage.
+                raise
+            raise self._unanswered_error(f"; {error}") from error
         return True
+
+    def _unanswered_error(self, detail: str = "") -> ConnectionLost:
+        return _Unanswered(
+            f"{self._full_name}: the cluster did not respond, so it is unknown whether "
+            f"the lock is free{detail}"
+        )
+
+    async def extend(self, time_limit: Duration | None = None) -> None:
+        """Report that the holder is making progress, which restarts its time limit from now.
+
+        This sends no request, so it is cheap enough to call after every step.
+
+        Args:
+            time_limit: Seconds from now until it is lost, in place of the time that is left. None
+                uses the limit that this object was created with, if any.
+
+        Raises:
+            LockLost: It had already been lost.
+            NotHeld: This object does not hold it.
+            InvalidRequest: ``time_limit`` is not a positive duration.
+        """
+        seconds = None if time_limit is None else check_time_limit(time_limit)
+        holders = self._objects_of_grant()
+        for holder in holders:
+            holder.check()
+        for holder in holders:
+            holder._set_countdown(seconds or holder._time_limit)
+
+    def _objects_of_grant(self) -> Sequence[Grant]:
+        """Return the objects that use the same grant, including this one."""
+        return [self]
 
     async def _try_acquire_for(self, caller: object) -> bool:
         """Run `try_acquire` on behalf of a thread of the synchronous client."""
@@ -163,10 +205,10 @@ class Lock(_Acquirable, Replaceable):
     (a writer) holds it exclusively, and can downgrade to a shared lock with `share`.
 
     Unlike a local lock, this one can be lost while you hold it: if the process is paused, the
-    cluster is unreachable for longer than the TTL, or an operator releases it. Then `lost` is set,
-    the body is cancelled, and ``async with`` raises `LockLost`. Cancellation cannot stop work that
-    is already in flight outside the event loop, so pass ``guard=lock`` to writes that need the
-    lock: the cluster refuses them once it has another holder.
+    cluster is unreachable for longer than the TTL, it exceeds its ``time_limit``, or an operator
+    releases it. Then `lost` is set, the body is cancelled, and ``async with`` raises `LockLost`.
+    Cancellation cannot stop work that is already in flight outside the event loop, so pass
+    ``guard=lock`` to writes that need the lock: the cluster refuses them once it is lost.
 
     To choose one process for long-running work, such as a scheduler, use `Leadership`. For mutual
     exclusion between the tasks of one process, `asyncio.Lock` is enough.
@@ -404,6 +446,8 @@ class ReentrantLock(Lock):
             self.lost.clear()
             self.reason_lost = ""
             outer._nested.append(self)
+            if self._time_limit is not None:
+                self._set_countdown(self._time_limit)
         self._reentries += 1
         return True
 
@@ -420,6 +464,18 @@ class ReentrantLock(Lock):
 
     def _detach(self) -> None:
         self._outer, self._state, self._reentries = None, FREE, 0
+        if self._countdown is not None:
+            self._set_countdown(None)
+
+    def _objects_of_grant(self) -> Sequence[Grant]:
+        outer = self._outer or self
+        return [outer, *outer._nested]
+
+    def _give_up(self, reason: str) -> None:
+        if self._outer is None:
+            super()._give_up(reason)
+        else:
+            self._outer._give_up(reason)
 
     def _lose(self, reason: str) -> None:
         super()._lose(reason)
@@ -471,6 +527,8 @@ class ReentrantLock(Lock):
 
     async def _enter(self, caller: object) -> None:
         await self._acquire(caller=caller)
+        if self._outer is None:
+            self._is_in_block = True
 
     async def _leave(self, *_: object) -> None:
         if not self._exit_nested():
@@ -565,6 +623,7 @@ class Locks(HandsOver[LockInfo]):
         shared: bool = False,
         reentrant: bool = False,
         timeout: Duration | None = None,
+        time_limit: Duration | None = None,
         ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
@@ -587,6 +646,8 @@ class Locks(HandsOver[LockInfo]):
             reentrant: Let the task or thread that holds it acquire it again, through this object or
                 another reentrant one. It is released when the outermost body ends.
             timeout: Maximum seconds to wait for it; None to wait forever, 0 to try once.
+            time_limit: Seconds from the grant until the lock is lost and passes on, even if its
+                holder is stuck; `Lock.extend` restarts it. By default there is no limit.
             ttl: Seconds after which the cluster releases the lock of an unresponsive client.
             owner: Name of the owner within the session; by default unique to this object. On a
                 decorated function, the prefix of each call's owner.
@@ -605,6 +666,8 @@ class Locks(HandsOver[LockInfo]):
         lock.shared, lock._reason = shared, reason
         if check is not None:
             lock._health = health_check(check, every, failures)
+        if time_limit is not None:
+            lock._time_limit = check_time_limit(time_limit)
         return warn_if_unused(lock)
 
     @remembers_factory
@@ -613,6 +676,7 @@ class Locks(HandsOver[LockInfo]):
         *names: str,
         shared: bool = False,
         timeout: Duration | None = None,
+        time_limit: Duration | None = None,
         ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
@@ -632,6 +696,7 @@ class Locks(HandsOver[LockInfo]):
             names: Names of the locks, in any order.
             shared: Hold each of them together with other shared owners.
             timeout: Maximum seconds to wait for all; None to wait forever, 0 to try once.
+            time_limit: As in `lock`.
             ttl: Seconds after which the cluster releases the locks of an unresponsive client.
             owner: As in `lock`.
             reason: Why the locks are needed; shown to operators.
@@ -656,6 +721,8 @@ class Locks(HandsOver[LockInfo]):
         locks.names, locks.shared, locks._reason = names, shared, reason
         if check is not None:
             locks._health = health_check(check, every, failures)
+        if time_limit is not None:
+            locks._time_limit = check_time_limit(time_limit)
         return warn_if_unused(locks)
 
     @remembers_factory
@@ -666,6 +733,7 @@ class Locks(HandsOver[LockInfo]):
         limit: int,
         permits: int = 1,
         timeout: Duration | None = None,
+        time_limit: Duration | None = None,
         ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
@@ -684,6 +752,7 @@ class Locks(HandsOver[LockInfo]):
                 `LimitDiffers` is raised; `Semaphores.resize` changes it while they run.
             permits: Number of permits to acquire.
             timeout: Maximum seconds to wait for them; None to wait forever, 0 to try once.
+            time_limit: As in `lock`.
             ttl: Seconds after which the cluster releases the permits of an unresponsive client.
             owner: As in `lock`.
             reason: Why the permits are needed; shown to operators.
@@ -700,6 +769,8 @@ class Locks(HandsOver[LockInfo]):
             check_permits(limit, permits)
         semaphore = Semaphore(self, name, timeout, ttl, owner, session)
         semaphore.limit, semaphore.permits, semaphore._reason = limit, permits, reason
+        if time_limit is not None:
+            semaphore._time_limit = check_time_limit(time_limit)
         return warn_if_unused(semaphore)
 
     async def force_release(

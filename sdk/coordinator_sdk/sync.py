@@ -241,6 +241,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
     """The acquire and release methods that locks and semaphores share."""
 
     release = blocking(_locks._Acquirable.release, must_finish=True)
+    extend = blocking(_locks._Acquirable.extend)
 
     @documented_like(_locks._Acquirable.acquire)
     def acquire(self, timeout: Duration | None = None) -> Self:

@@ -886,6 +886,20 @@ class Lock:
             SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
             NotHeld: It was never acquired, or has been released.
         """
+    def extend(self, time_limit: Duration | None = None) -> None:
+        """Report that the holder is making progress, which restarts its time limit from now.
+
+        This sends no request, so it is cheap enough to call after every step.
+
+        Args:
+            time_limit: Seconds from now until it is lost, in place of the time that is left. None
+                uses the limit that this object was created with, if any.
+
+        Raises:
+            LockLost: It had already been lost.
+            NotHeld: This object does not hold it.
+            InvalidRequest: ``time_limit`` is not a positive duration.
+        """
     def guard(self) -> Guard:
         """Return the proof that it is held, for `KV.put` and other writes."""
     @property
@@ -950,6 +964,7 @@ class Lock:
 
         Raises:
             ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
+                The error is also a `SessionLost`.
         """
     def txn(
         self,
@@ -1043,6 +1058,20 @@ class Semaphore:
             SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
             NotHeld: It was never acquired, or has been released.
         """
+    def extend(self, time_limit: Duration | None = None) -> None:
+        """Report that the holder is making progress, which restarts its time limit from now.
+
+        This sends no request, so it is cheap enough to call after every step.
+
+        Args:
+            time_limit: Seconds from now until it is lost, in place of the time that is left. None
+                uses the limit that this object was created with, if any.
+
+        Raises:
+            LockLost: It had already been lost.
+            NotHeld: This object does not hold it.
+            InvalidRequest: ``time_limit`` is not a positive duration.
+        """
     def guard(self) -> Guard:
         """Return the proof that it is held, for `KV.put` and other writes."""
     @property
@@ -1094,6 +1123,7 @@ class Semaphore:
 
         Raises:
             ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
+                The error is also a `SessionLost`.
         """
 
 class Leadership:
@@ -2289,6 +2319,7 @@ class Locks:
         *names: str,
         shared: bool = False,
         timeout: Duration | None = None,
+        time_limit: Duration | None = None,
         ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
@@ -2308,6 +2339,7 @@ class Locks:
             names: Names of the locks, in any order.
             shared: Hold each of them together with other shared owners.
             timeout: Maximum seconds to wait for all; None to wait forever, 0 to try once.
+            time_limit: As in `lock`.
             ttl: Seconds after which the cluster releases the locks of an unresponsive client.
             owner: As in `lock`.
             reason: Why the locks are needed; shown to operators.
@@ -2411,6 +2443,7 @@ class Locks:
         shared: bool = False,
         reentrant: bool = False,
         timeout: Duration | None = None,
+        time_limit: Duration | None = None,
         ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
@@ -2433,6 +2466,8 @@ class Locks:
             reentrant: Let the task or thread that holds it acquire it again, through this object or
                 another reentrant one. It is released when the outermost body ends.
             timeout: Maximum seconds to wait for it; None to wait forever, 0 to try once.
+            time_limit: Seconds from the grant until the lock is lost and passes on, even if its
+                holder is stuck; `Lock.extend` restarts it. By default there is no limit.
             ttl: Seconds after which the cluster releases the lock of an unresponsive client.
             owner: Name of the owner within the session; by default unique to this object. On a
                 decorated function, the prefix of each call's owner.
@@ -2453,6 +2488,7 @@ class Locks:
         limit: int,
         permits: int = 1,
         timeout: Duration | None = None,
+        time_limit: Duration | None = None,
         ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
@@ -2471,6 +2507,7 @@ class Locks:
                 `LimitDiffers` is raised; `Semaphores.resize` changes it while they run.
             permits: Number of permits to acquire.
             timeout: Maximum seconds to wait for them; None to wait forever, 0 to try once.
+            time_limit: As in `lock`.
             ttl: Seconds after which the cluster releases the permits of an unresponsive client.
             owner: As in `lock`.
             reason: Why the permits are needed; shown to operators.

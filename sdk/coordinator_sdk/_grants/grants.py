@@ -39,6 +39,7 @@ from ..protocol.tickets import _SDK_TICKET, GRANTED, HELD_KINDS, HOLDS_MAX, QUEU
 from ..sessions import LOST, Session, session_or_ttl
 from .callers import waits_for
 from .cancel_on_loss import Body
+from .time_limit import Countdown
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -78,6 +79,8 @@ class Held:
     _kind: ClassVar[str]
     _noun: ClassVar[str]
     _lost_error_type: ClassVar[type[SessionLost]]
+    _countdown: Countdown | None = None
+    """The running time limit of a lock or of permits."""
 
     def __init__(self, domain: Grants[Any], name: str, owner: str = "") -> None:
         self.name: str = name
@@ -133,6 +136,8 @@ class Held:
         Raises:
             NotHeld: It was never acquired.
         """
+        if (countdown := self._countdown) is not None:  # Any thread may call this.
+            countdown.expire_if_due()
         if not self._token or self._session is None:
             raise self._not_held_error()
         return Guard(
@@ -168,6 +173,9 @@ class Grant(Held, WarnsIfUnused):
     _release_request: Callable[[str, str, int, str, int], ChangeRequest[Any]]
     _cancel_request: Callable[[str, str, str], ChangeRequest[Any]]
     _ticket_request: Callable[[str, str, str, bool], RepeatableRequest[TicketState]]
+    _time_limit: float | None = None
+    _is_in_block = False
+    """Whether a ``with`` has acquired it and has not ended; a loss does not end it."""
 
     def __init__(
         self,
@@ -229,6 +237,8 @@ class Grant(Held, WarnsIfUnused):
     @property
     def held(self) -> bool:
         """Whether it is certainly held at this moment."""
+        if (countdown := self._countdown) is not None:
+            countdown.expire_if_due()
         return self._state == HELD and super().held
 
     # ------------------------------------------------------------- acquiring
@@ -270,6 +280,8 @@ class Grant(Held, WarnsIfUnused):
                 raise self._timeout_error(timeout, ticket.reason)
             self._token = ticket.token
             self._state = HELD
+            if self._time_limit is not None:
+                self._set_countdown(self._time_limit)
             if self._health is not None:
                 self._health.start(self._on_health_change)
         except TimeoutError:
@@ -306,9 +318,8 @@ class Grant(Held, WarnsIfUnused):
 
     async def _on_health_change(self, reason: str) -> None:
         """Give the grant up to the next waiter if the health check fails; ``reason`` says why."""
-        if reason and self._state == HELD:
-            self._lose(f"its health check failed: {reason}")
-            release_in_background(self._link, self._make_cancel())
+        if reason:
+            self._give_up(f"its health check failed: {reason}")
 
     def _held_by(self, caller: object) -> list[Grant]:
         """Return the grants that cannot be released while this caller waits."""
@@ -316,7 +327,8 @@ class Grant(Held, WarnsIfUnused):
             return []
         caller = caller or asyncio.current_task()
         taken = self._sessions.bodies.get(caller, ())
-        return [grant for grant in taken if grant.held and waits_for(grant._caller, caller)]
+        # Iterate over a copy, because `held` may notice a loss, which removes the grant.
+        return [grant for grant in taken[:] if grant.held and waits_for(grant._caller, caller)]
 
     def _check_deadlock(self, timeout: float | None, caller: object) -> None:
         self._holds, self._blocked_by = [], None
@@ -337,6 +349,13 @@ class Grant(Held, WarnsIfUnused):
             raise WouldDeadlock(
                 f"{self._full_name} is already in use by this object ({self._state}): create one "
                 "object per task",
+                name=self.name,
+            )
+        if self._time_limit is not None and self._is_in_block and self.lost.is_set():
+            # The stuck block would write with the new holder's token, and release its grant.
+            raise WouldDeadlock(
+                f"{self._full_name} was lost by a `with` block that still uses this object: create "
+                "one object per task",
                 name=self.name,
             )
 
@@ -504,6 +523,8 @@ class Grant(Held, WarnsIfUnused):
 
     def _stop_following(self, session: Session) -> None:
         session.detach(self)
+        if self._countdown is not None:
+            self._set_countdown(None)
         if self._health is not None:
             self._health.stop()
         if self._follow_timer is not None:
@@ -514,6 +535,20 @@ class Grant(Held, WarnsIfUnused):
             self._stream = None
 
     # ------------------------------------------------------------- losing
+
+    def _set_countdown(self, seconds: float | None) -> None:
+        """Give the grant up this many seconds from now; None for never."""
+        if self._countdown is not None:
+            self._countdown.cancel()
+        self._countdown = None if seconds is None else Countdown(self._link, seconds, self._give_up)
+
+    def _give_up(self, reason: str) -> None:
+        """Lose the grant, and pass it to the next waiter without waiting for the body."""
+        if self._state == HELD:
+            self._lose(reason)
+            release_in_background(self._link, self._make_cancel())
+            # Use a new owner next time: the old one may still hold the grant for a moment.
+            self._serial = next(_serial)
 
     def _lose(self, reason: str) -> None:
         if self._state != HELD or self._session is None:
@@ -541,6 +576,8 @@ class Grant(Held, WarnsIfUnused):
     async def _release(self, *, wait: bool = True) -> bool:
         """Release the grant; return False if a confirmation was awaited and did not come."""
         self._creation_site = None
+        if self._countdown is not None:
+            self._countdown.expire_if_due()
         session = self._session
         if self._state != HELD or session is None:
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
@@ -588,6 +625,7 @@ class Grant(Held, WarnsIfUnused):
         """Acquire it for a ``with`` in a task or thread."""
         await self._acquire(caller=caller)
         self._register_caller(caller)
+        self._is_in_block = True
 
     def _register_caller(self, caller: object) -> None:
         self._caller, bodies = caller, self._sessions.bodies
@@ -611,6 +649,7 @@ class Grant(Held, WarnsIfUnused):
         Raises:
             LockLost: It had already been lost; likewise `LeadershipLost`.
         """
+        self._is_in_block = False
         self._unregister_caller()
         if self._token:
             await self._release()
@@ -625,6 +664,7 @@ class Grant(Held, WarnsIfUnused):
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         body, self._body = self._body, None
         is_by_loss = body is not None and body.end()
+        self._is_in_block = False
         self._unregister_caller()
         if self.lost.is_set():
             if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
