@@ -139,6 +139,9 @@ class DomainTxn(Protocol):
     def cancel_timer(self, key: bytes) -> None:
         """Cancel a timer, if there is one."""
 
+    def note_contention(self, namespace: str, name: str) -> None:
+        """Tell the monitor that a lock was not granted. This changes no replicated state."""
+
     def sender_may(self, action: str, namespace: str, name: str) -> bool:
         """Return whether the sender of the command is allowed an action.
 

@@ -149,12 +149,12 @@ groups:
           action: "Run `coordctl doctor` to see the services and the reasons."
           page: howto/alerts.md#coordinatorserviceunserved
       - alert: CoordinatorLongWait
-        expr: max by (job, domain) (coordinator_waiter_oldest_seconds{domain=~"locks|semaphores|limits"}) > 600
+        expr: max by (job, domain) (coordinator_waiter_oldest_seconds{domain=~"locks|semaphores|limits"}) > 600 or max by (job, domain) (coordinator_holder_stuck_seconds) > 600
         labels: {severity: warning}
         annotations:
-          summary: "A client has been waiting for {{ $value | humanizeDuration }} ({{ $labels.domain }})"
+          summary: "Clients have been blocked for {{ $value | humanizeDuration }} ({{ $labels.domain }})"
           description: "The holder's session is alive, but the holder has not released its grant."
-          action: "Find the holder of the longest queue. Stop that program, or release its grant by force."
+          action: "Find the holder with `coordctl doctor`, or by the longest queue. Stop that program, or release its grant by force."
           page: howto/alerts.md#coordinatorlongwait
       - alert: CoordinatorSubscriberBehind
         expr: coordinator_subscription_lag_seconds > 300

@@ -117,6 +117,10 @@ DRILLS: dict[str, dict[str, str]] = {
 }
 
 OTHER_DRILLS = [
+    (
+        "CoordinatorLongWait",
+        {series("coordinator_holder_stuck_seconds", domain="locks"): "0+60x30"},
+    ),
     ("CoordinatorNearLimit", {series("coordinator_connections"): "90x30"}),
     ("CoordinatorStatesDiffer", {series("coordinator_states_rebuilt_total", "b"): "0x25 1x5"}),
 ]

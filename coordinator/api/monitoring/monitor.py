@@ -29,6 +29,7 @@ from coordinator.api.monitoring.member_findings import MemberFindings
 from coordinator.api.monitoring.metric_samples import SAMPLE_MS, MetricSamples
 from coordinator.api.monitoring.object_scan import ObjectScan, in_rotation
 from coordinator.api.reading import NowView
+from coordinator.metrics import by_label
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
@@ -112,6 +113,13 @@ class Monitor:
                 "cluster.read_ms": lambda: self._read_ms,
                 "cluster.peers_ms": self._slowest_peer_ms,
             },
+        )
+        metrics.section = "Stored objects"
+        metrics.gauge(
+            "coordinator_holder_stuck_seconds",
+            "Age of the oldest grant that is reported as stuck.",
+            lambda: by_label("domain", {"locks": self._longest_stuck_seconds()}),
+            ("domain",),
         )
         node.on_tick.append(self._tick)
         node.on_changes = self._on_changes
@@ -268,6 +276,11 @@ class Monitor:
             yield statuses.status()
         for report in statuses.received.values():
             yield report.status
+
+    def _longest_stuck_seconds(self) -> float:
+        now_ms = self._node.replica.wall_ms
+        granted_ms = (each.since_ms for each in self._deep_findings if each.kind == "lock_stuck")
+        return (now_ms - min(granted_ms, default=now_ms)) / 1000
 
     def _slowest_peer_ms(self) -> float | None:
         received = self._node.cluster.statuses.received.values()

@@ -1,18 +1,19 @@
-"""Finds locks that are held for far longer than usual while others wait for them.
+"""Finds locks that are held for far longer than usual while others ask for them.
 
 The usual time is the median of the earlier holds that are still in the lock's history.
 """
 
 from __future__ import annotations
 
-from itertools import chain
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coordinator.api.monitoring.formatting import coordctl, counted, in_namespace, span, who
+from coordinator.api.monitoring.thresholds import RECENT_MS
 from coordinator.api.reading import NowView
 from coordinator.domains.locks.model import LOCKS
-from coordinator.state.grants.grant_records import decode_holder, decode_waiter
+from coordinator.state.grants.contention import LONG_HOLD_MS
+from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
@@ -27,8 +28,6 @@ if TYPE_CHECKING:
 LOCKS_PER_SCAN: Final = 200
 """Most queues and namespaces that one scan visits; the next scan continues after them."""
 FINDINGS_MAX: Final = 50
-STUCK_MIN_MS: Final = 30_000
-"""A lock is not stuck before it has been held, and waited for, this long."""
 STUCK_FACTOR: Final = 10
 """A lock is stuck once it is held this many times as long as usual."""
 STUCK_WITHOUT_HISTORY_MS: Final = 900_000
@@ -38,8 +37,14 @@ HISTORY_MIN: Final = 3
 VERSIONS_MAX: Final = 100
 
 
+class _Stuck(NamedTuple):
+    finding: ClusterFinding
+    requested_ms: int
+    """When the lock was last requested or awaited."""
+
+
 class StuckLocks:
-    """Scans the queues of all locks, a part of them in each call.
+    """Examines the locks that have a queue or refused a caller, a part of them in each call.
 
     Args:
         node: The member.
@@ -48,20 +53,24 @@ class StuckLocks:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._cursor = b""
-        self._stuck: dict[bytes, ClusterFinding] = {}
+        self._stuck: dict[tuple[str, str], _Stuck] = {}
 
     def find(self, now_ms: int) -> list[ClusterFinding]:
         """Return the stuck locks among those scanned so far."""
         view = NowView(self._node.keyspace)
-        for key in chain(list(self._stuck), self._next_queues(view)):
+        requested = {lock: stuck.requested_ms for lock, stuck in self._stuck.items()}
+        requested |= self._node.machine.contention.take(LOCKS_PER_SCAN)
+        requested |= dict.fromkeys(self._next_queues(view), now_ms)
+        for (namespace, name), requested_ms in requested.items():
             try:
-                self._check_lock(view, key, now_ms)
+                self._check_lock(view, namespace, name, requested_ms, now_ms)
             except Exception as error:
+                key = LOCKS.holder_key(namespace, name)
                 self._node.containment.report("Checking whether a lock is stuck", error, key)
-        return list(self._stuck.values())
+        return [stuck.finding for stuck in self._stuck.values()]
 
-    def _next_queues(self, view: NowView) -> Iterator[bytes]:
-        """Yield the first waiter's key of the next queues, and advance the cursor."""
+    def _next_queues(self, view: NowView) -> Iterator[tuple[str, str]]:
+        """Yield the namespace and name of the next locks with a queue, and advance the cursor."""
         for _ in range(LOCKS_PER_SCAN):
             first = view.scan(self._cursor, b"\xff", limit=1)
             if not first:
@@ -71,40 +80,47 @@ class StuckLocks:
             namespace, domain, kind, *name = systemkey.unpack(key)
             start, end = systemkey.children(namespace, LOCKS.domain, "waiter")
             if start <= key < end:
-                yield key
+                yield str(namespace), str(name[0])
                 self._cursor = systemkey.children(namespace, domain, kind, name[0])[1]
             elif key < start:
                 self._cursor = start
             else:
                 self._cursor = systemkey.children(namespace)[1]
 
-    def _check_lock(self, view: NowView, key: bytes, now_ms: int) -> None:
-        """Update the finding for one lock, given the key of a waiter or of its queue."""
-        namespace, _, _, name, *_ = map(str, systemkey.unpack(key))
-        queue = systemkey.children(namespace, LOCKS.domain, "waiter", name)
-        self._stuck.pop(queue[0], None)
-        waiting = view.scan(*queue, limit=1)
+    def _check_lock(
+        self, view: NowView, namespace: str, name: str, requested_ms: int, now_ms: int
+    ) -> None:
+        """Update the finding for one lock, given the time of its latest known request."""
+        self._stuck.pop((namespace, name), None)
+        queue = LOCKS.waiters(namespace, name)
+        if view.scan(*queue, limit=1):
+            requested_ms = now_ms
         holders = systemkey.children(namespace, LOCKS.domain, "holder", name)
         # A shared lock begins with a marker record, which has no lease.
-        held = [record for record in view.scan(*holders, limit=2) if record.lease]
-        if not waiting or not held or len(self._stuck) >= FINDINGS_MAX:
+        records = view.scan(*holders, limit=2)
+        held = [record for record in records if record.lease]
+        if not held or now_ms - requested_ms > RECENT_MS or len(self._stuck) >= FINDINGS_MAX:
             return
         holder = decode_holder(held[0].value)
         held_ms = now_ms - holder.since_ms
-        if min(held_ms, now_ms - decode_waiter(waiting[0].value).since_ms) < STUCK_MIN_MS:
+        if requested_ms - holder.since_ms < LONG_HOLD_MS:
             return
-        usual_ms = self._usual_ms(held[0])
+        usual_ms = self._usual_ms(records[0])
         if held_ms < (STUCK_WITHOUT_HISTORY_MS if usual_ms is None else STUCK_FACTOR * usual_ms):
             return
         usually = "" if usual_ms is None else f" (usually {span(usual_ms)})"
         # The lock may have another holder by the time that the command is run.
         flags = "--reason", "stuck", f"--ticket={holder.ticket}"
         command = coordctl("lock release", namespace, name, flags=flags)
-        self._stuck[queue[0]] = ClusterFinding(
+        if waiters := view.count(*queue):
+            effect = f" and is blocking {counted(waiters, 'waiter')}"
+        else:
+            effect = ", and other callers have failed to acquire it"
+        finding = ClusterFinding(
             "lock_stuck",
             WARNING,
             f"Lock {name!r}{in_namespace(namespace)} is stuck: {who(holder)} has held it for "
-            f"{span(held_ms)}{usually} and is blocking {counted(view.count(*queue), 'waiter')}",
+            f"{span(held_ms)}{usually}{effect}",
             "Check whether the holder is still working. If it is not, stop it or release the lock "
             f"by force: {command}",
             since_ms=holder.since_ms,
@@ -113,6 +129,7 @@ class StuckLocks:
             name=name,
             command=command,
         )
+        self._stuck[namespace, name] = _Stuck(finding, requested_ms)
 
     def _usual_ms(self, held: KeyValue) -> int | None:
         """Return the median time of the earlier holds; None if there were too few."""

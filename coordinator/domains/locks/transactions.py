@@ -37,6 +37,7 @@ def apply_txn(txn: DomainTxn, request: LockTxn) -> TxnResult:
     """
     for name in (request.name, *request.also):
         if not is_free(txn, request.namespace, name):
+            txn.note_contention(request.namespace, name)
             raise Conflict(
                 f"somebody has lock {name!r} or waits for it: take it, and guard the transaction",
                 name=name,

@@ -12,6 +12,7 @@ it, and `fencing.check_fencing_token` accepts the write only while that record e
 - `lock_queue` adds locks that are shared, or taken several at once.
 - `permits` adds the permits of a semaphore.
 - `deadlocks` refuses a request that would close a cycle of waiters.
+- `contention` notes the requests that were not granted, so that stuck locks can be reported.
 - `planned_handover` puts a successor at the head of the queue, and asks the holder to leave.
 - `requests`, `grant_records` and `grant_views` have what is asked, stored and shown.
 """

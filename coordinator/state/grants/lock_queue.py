@@ -23,6 +23,7 @@ from msgspec.structs import astuple
 
 from coordinator.state.domain import session_record
 from coordinator.state.grants import finished_tickets
+from coordinator.state.grants.contention import LONG_HOLD_MS
 from coordinator.state.grants.deadlocks import Wait, keep_holds, record_holds
 from coordinator.state.grants.grant_records import (
     LOCK_SET_HEADER,
@@ -126,6 +127,8 @@ class LockQueue(GrantQueue):
                 return TicketState(ticket, GRANTED, token=held.create_revision)
             if token := self._join_readers(txn, namespace, name, holder, session):
                 return TicketState(ticket, GRANTED, token=token)
+        if now_ms - holder.since_ms >= LONG_HOLD_MS or is_shared_now:
+            txn.note_contention(namespace, name)
         if request.timeout_ms is not None and request.timeout_ms <= 0:
             return self._not_waiting(txn, request)
         fields = waiter_fields(request, client, now_ms, reason)
@@ -302,6 +305,9 @@ class LockQueue(GrantQueue):
         if self._are_available(txn, namespace, names, order, is_shared=request.shared):
             token = self._grant_set(txn, namespace, names, waiter, session)
             return TicketState(ticket, GRANTED, token=token)
+        for name in names:
+            if not self._are_available(txn, namespace, [name], order, is_shared=request.shared):
+                txn.note_contention(namespace, name)
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
             reason = self._explain_set(txn, namespace, names, order)
             return TicketState(ticket, EXPIRED, reason=reason)

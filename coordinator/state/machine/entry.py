@@ -208,6 +208,10 @@ class EntryTxn:
         label = systemkey.kind_of(systemkey.pack("", domain, kind))
         return self.machine.keyspace.leases.record_counts[label]
 
+    def note_contention(self, namespace: str, name: str) -> None:
+        """Tell the monitor that a lock was not granted."""
+        self.machine.contention.note(namespace, name, self.meta.clock_ms)
+
     def set_timer(self, key: bytes, duration_ms: int) -> None:
         """Start a timer of the domain that ``key`` belongs to."""
         timers = self.machine.timers

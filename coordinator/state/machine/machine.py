@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from coordinator.state.domain import Domain, Meta
+from coordinator.state.grants.contention import Contention
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
 from coordinator.state.machine import bounds, commands, formats, membership, restore
@@ -176,6 +177,7 @@ class Machine:
         self.differs_from = 0
         """The index from which this state is known to differ from the majority's; 0 if none."""
         self.changes = Changes(self.keyspace.written_bytes)
+        self.contention = Contention()
         self.leases_expired = 0
         """Number of leases that this process has seen expire; not replicated."""
 
