@@ -110,7 +110,7 @@ def _holding_flags(context: Context) -> Ignored:
         case "lock" if len(context.args) == (1 if flags.name is None else 0):
             yield _LOSS, "without a command"
         case "lock" | "elect" | "once" if flags.on_lost != "term":
-            if getattr(flags, "time_limit", None) is None:
+            if flags.command_name != "once" or flags.time_limit is None:
                 yield "--kill-after", f"with --on-lost={flags.on_lost}"
 
 

@@ -394,6 +394,16 @@ def test_on_lost_ignore_lets_the_command_finish(ctl: Ctl) -> None:
     assert "continued without it" in holding.stderr
 
 
+def test_a_lock_passes_on_at_its_time_limit(ctl: Ctl) -> None:
+    """The next holder does not wait for a command that keeps running."""
+    holding = ctl.start("lock", "limited", "--time-limit=50ms", "--on-lost=ignore", "--", "cat")
+    holding.shows("time limit of 0.05 s")
+    ctl.ok("lock", "limited", "--", "true")
+    assert holding.process.stdin is not None
+    holding.process.stdin.close()
+    assert holding.ends() == 1
+
+
 def test_signals_reach_the_command(ctl: Ctl) -> None:
     """coordctl forwards a signal to the command, and releases the lock when that exits."""
     code = "import signal, sys; signal.signal(15, lambda *_: sys.exit(9)); "

@@ -22,6 +22,7 @@ make-mirror a !--dest-password=b !--dest-insecure-transport=0
 lock a !--on-lost=kill
 lock --name=a --kill-after=1s true
 lock a --on-lost=kill !--kill-after=1s -- true
+lock a --on-lost=kill --time-limit=1s !--kill-after=1s -- true
 once a --on-lost=kill --kill-after=1s --time-limit=1s -- true
 elect a -l !--ttl=5
 elect a b --ttl=5 !--on-lost=kill

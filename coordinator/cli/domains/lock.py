@@ -47,6 +47,11 @@ def add(command_set: CommandSet) -> None:
     )
     add_flag("--timeout", type=seconds, help="how long to wait for the lock; forever by default")
     add_flag(
+        "--time-limit",
+        type=seconds,
+        help="lose the lock after holding it for this long; no limit by default",
+    )
+    add_flag(
         "--shared",
         action="store_true",
         help="hold the lock in shared mode; exclusive by default",
@@ -117,11 +122,18 @@ async def hold(context: Context) -> int | None:
                 raise UsageError("--permits: an etcd-style lock has only one holder")
             if flags.also:
                 raise UsageError("--also: an etcd-style lock cannot be combined with other locks")
+            if flags.time_limit is not None:
+                raise UsageError("--time-limit: an etcd-style lock cannot have a time limit")
             if flags.reason:
                 output.notify("Warning: --reason is ignored for an etcd-style lock")
             await recipe.lock(context, client, name, args)
             return None
-        options = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}
+        options = {
+            "timeout": flags.timeout,
+            "time_limit": flags.time_limit,
+            "ttl": flags.ttl,
+            "reason": flags.reason,
+        }
         lock: Lock | Semaphore
         if flags.also:
             noun, lock = "lock", client.locks.all(name, *flags.also, shared=flags.shared, **options)

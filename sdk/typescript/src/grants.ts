@@ -8,7 +8,7 @@ import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
 import { randomId } from "./platform.ts";
 import { LEAVE_MS, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
-import { abortable, after, backoff, now, sleep, type Timer, within } from "./time.ts";
+import { abortable, after, at, backoff, now, sleep, type Timer, within } from "./time.ts";
 
 /** How long a failed wait gives its ticket to leave the queue. After that, it leaves in the background. */
 const CANCEL_MS = 250;
@@ -79,7 +79,7 @@ export class Ticket {
   /** The prefix spares the cluster a record of its end, because retries have request ids. */
   readonly #ticket = `sdk-${this.#id}`;
   readonly #place: { namespace: string; name: string };
-  readonly #controller = refreshingController(() => this.#session.alive);
+  readonly #controller = refreshingController(() => this.isHeld);
   readonly #deadline: number;
   #handOver = new AbortController();
   #state: "waiting" | "held" | "ended" = "waiting";
@@ -94,6 +94,8 @@ export class Ticket {
   #isQueued = false;
   #failures = 0;
   #timer: Timer | undefined;
+  /** The running time limit. */
+  #countdown: { deadline: number; expire(): void; cancel(): void } | undefined;
   #detach: () => void = ignore;
   #onEnd: () => void = ignore;
 
@@ -138,6 +140,8 @@ export class Ticket {
 
   /** Unlike `grant.held`, this stays true while a closing session waits for the callback. */
   get isHeld(): boolean {
+    // The timer is late if the event loop was blocked.
+    if (this.#countdown && now() >= this.#countdown.deadline) this.#countdown.expire();
     return this.#session.alive && this.#state === "held";
   }
 
@@ -180,6 +184,19 @@ export class Ticket {
     await this.#release();
     if (this.#loss) throw this.#loss;
     return result;
+  }
+
+  /** Lose the grant `ms` from now, and pass it on without waiting for the callback. Undefined sets no limit. */
+  setTimeLimit(ms: number | undefined): void {
+    this.#countdown?.cancel();
+    this.#countdown = undefined;
+    if (ms === undefined || this.#state !== "held") return;
+    const deadline = now() + ms;
+    const expire = () => {
+      this.lose(`it exceeded its time limit of ${ms} ms`);
+      this.#sendRelease().catch(ignore);
+    };
+    this.#countdown = { deadline, expire, cancel: at(deadline, expire) };
   }
 
   /** Record that the grant has ended without the holder's consent. */
@@ -285,6 +302,7 @@ export class Ticket {
     this.#state = "ended";
     this.#detach();
     clearTimeout(this.#timer);
+    if (this.#countdown) this.setTimeLimit(undefined);
     if (!this.#stream?.mayBeApplied) this.#stream?.cancel();
     this.#controller.abort(reason);
     this.#onEnd();

@@ -13,6 +13,8 @@ export interface LockOptions extends GrantOptions {
   mode?: LockMode | undefined;
   /** Do not wait: if the lock can't be granted at once, call the callback with null. */
   ifAvailable?: boolean | undefined;
+  /** How long after the grant the lock is lost, even if the callback is stuck. Default: no limit. */
+  timeLimitMs?: number | undefined;
   /** Why it is taken; shown to operators. */
   reason?: string | undefined;
 }
@@ -20,6 +22,11 @@ export interface LockOptions extends GrantOptions {
 /** A lock, while its callback runs. */
 export interface Lock extends Grant {
   readonly mode: LockMode;
+  /**
+   * Restart the time limit from now, with `timeLimitMs` or else the limit of the request. This sends nothing, and
+   * throws like `throwIfLost`.
+   */
+  extend(timeLimitMs?: number): void;
 }
 
 /** A holder of a lock, or a waiter for it. */
@@ -63,9 +70,10 @@ export class Locks {
   request<T>(name: string, options: LockOptions, callback: Callback<Lock | null, T>): Promise<T>;
   async request<T>(name: string, second: LockOptions | Callback<Lock, T>, third?: Callback<Lock, T>): Promise<T> {
     const [options, callback] = optionsAndCallback<LockOptions, Callback<Lock, T>>(second, third);
-    const { mode = "exclusive", ifAvailable, reason } = options;
+    const { mode = "exclusive", ifAvailable, reason, timeLimitMs } = options;
     if (mode !== "exclusive" && mode !== "shared") throw invalid("mode", 'must be "exclusive" or "shared"');
     if (ifAvailable && options.timeoutMs) throw invalid("ifAvailable", "cannot be combined with timeoutMs");
+    if (timeLimitMs !== undefined) checkTimeLimit(timeLimitMs);
     let ticket: Ticket;
     try {
       const waiting = ifAvailable ? { ...options, timeoutMs: 0 } : options;
@@ -74,7 +82,13 @@ export class Locks {
       if (ifAvailable && hasCode(error, "acquire_timeout")) return (callback as Callback<Lock | null, T>)(null);
       throw error;
     }
-    return ticket.hold(() => callback(Object.assign(ticket.grant, { mode })));
+    if (timeLimitMs !== undefined) ticket.setTimeLimit(timeLimitMs);
+    const extend = (ms = timeLimitMs) => {
+      if (ms !== undefined) checkTimeLimit(ms);
+      ticket.grant.throwIfLost();
+      ticket.setTimeLimit(ms);
+    };
+    return ticket.hold(() => callback(Object.assign(ticket.grant, { mode, extend })));
   }
 
   /** Read who holds a lock, and who waits for it. */
@@ -85,6 +99,12 @@ export class Locks {
       holders: lock.holders.map((holder) => ({ ...toParty(holder, lock.shared), token: holder.token })),
       queue: lock.queue.map((waiter) => toParty(waiter, waiter.shared)),
     };
+  }
+}
+
+function checkTimeLimit(ms: number): void {
+  if (!(Number.isFinite(ms) && ms > 0)) {
+    throw invalid("timeLimitMs", `must be a positive, finite number of milliseconds, got ${String(ms)}`);
   }
 }
 

@@ -202,3 +202,33 @@ test("a holder sees a hand-over request and its withdrawal, and can still write"
   await client.kv.put(name, "", { guard: lock });
   await Promise.all([release(), next]);
 });
+
+test("at its time limit a lock passes on while the callback still runs", async (t) => {
+  const [{ locks, kv }, name] = [await open(t), unique()];
+  const stuck = locks.request(name, { timeLimitMs: 20 }, async (lock) => {
+    await locks.request(name, () => {});
+    assert.throws(() => lock.extend(), { code: "lock_lost" });
+    await assert.rejects(kv.put(name, "", { guard: lock }), { code: "guard_failed" });
+  });
+  await assert.rejects(stuck, { code: "lock_lost", message: /time limit of 20 ms/ });
+});
+
+test("extend replaces a time limit, which may exceed the range of a timer", async (t) => {
+  const [{ locks }, name] = [await open(t), unique()];
+  const busy = locks.request(name, { timeLimitMs: 2 ** 32 }, async (lock) => {
+    lock.extend();
+    await assert.rejects(locks.request(name, { timeoutMs: 20 }, assert.fail), { code: "acquire_timeout" });
+    lock.extend(1);
+    for (;;) lock.throwIfLost(); // No timer can run.
+  });
+  await assert.rejects(busy, { code: "lock_lost", message: /time limit of 1 ms/ });
+});
+
+test("an invalid time limit is refused", async (t) => {
+  const [{ locks }, name] = [await open(t), unique()];
+  const refusal = { code: "invalid_request", message: /timeLimitMs/ };
+  for (const timeLimitMs of [0, -1, NaN, Infinity, true, "5", null] as number[]) {
+    await assert.rejects(locks.request(name, { timeLimitMs }, assert.fail), refusal);
+    await locks.request(name, (lock) => assert.throws(() => lock.extend(timeLimitMs), refusal));
+  }
+});

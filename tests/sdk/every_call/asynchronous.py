@@ -110,6 +110,7 @@ async def use_lock(lock: Lock) -> None:
     await lock.release(wait=False)
     await lock.share()
     show(await lock.try_acquire())
+    await lock.extend(time_limit=30)
     show(
         await lock.txn(
             compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
@@ -136,6 +137,7 @@ async def use_lock_set(lock_set: LockSet) -> None:
     await lock_set.release(wait=False)
     await lock_set.share()
     show(await lock_set.try_acquire())
+    await lock_set.extend(time_limit=30)
     show(
         await lock_set.txn(
             compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
@@ -160,6 +162,7 @@ async def use_semaphore(semaphore: Semaphore) -> None:
     show(semaphore.guard())
     await semaphore.release(wait=False)
     show(await semaphore.try_acquire())
+    await semaphore.extend(time_limit=30)
 
 
 async def use_leadership(leadership: Leadership) -> None:
@@ -468,6 +471,7 @@ async def use_locks(locks: Locks, session: Session) -> None:
             "a",
             shared=True,
             timeout=1.5,
+            time_limit=1.5,
             ttl=1.5,
             owner="a",
             reason="why",
@@ -487,6 +491,7 @@ async def use_locks(locks: Locks, session: Session) -> None:
             shared=True,
             reentrant=True,
             timeout=1.5,
+            time_limit=1.5,
             ttl=1.5,
             owner="a",
             reason="why",
@@ -498,7 +503,15 @@ async def use_locks(locks: Locks, session: Session) -> None:
     )
     show(
         locks.semaphore(
-            "a", limit=1, permits=1, timeout=1.5, ttl=1.5, owner="a", reason="why", session=session
+            "a",
+            limit=1,
+            permits=1,
+            timeout=1.5,
+            time_limit=1.5,
+            ttl=1.5,
+            owner="a",
+            reason="why",
+            session=session,
         )
     )
 

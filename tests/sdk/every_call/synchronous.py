@@ -132,6 +132,7 @@ def use_lock(lock: Lock) -> None:
     lock.release(wait=False)
     lock.share()
     show(lock.try_acquire())
+    lock.extend(time_limit=30)
     show(
         lock.txn(
             compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
@@ -158,6 +159,7 @@ def use_lock_set(lock_set: LockSet) -> None:
     lock_set.release(wait=False)
     lock_set.share()
     show(lock_set.try_acquire())
+    lock_set.extend(time_limit=30)
     show(
         lock_set.txn(
             compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
@@ -182,6 +184,7 @@ def use_semaphore(semaphore: Semaphore) -> None:
     show(semaphore.guard())
     semaphore.release(wait=False)
     show(semaphore.try_acquire())
+    semaphore.extend(time_limit=30)
 
 
 def use_leadership(leadership: Leadership) -> None:
@@ -486,6 +489,7 @@ def use_locks(locks: Locks, session: Session) -> None:
             "a",
             shared=True,
             timeout=1.5,
+            time_limit=1.5,
             ttl=1.5,
             owner="a",
             reason="why",
@@ -505,6 +509,7 @@ def use_locks(locks: Locks, session: Session) -> None:
             shared=True,
             reentrant=True,
             timeout=1.5,
+            time_limit=1.5,
             ttl=1.5,
             owner="a",
             reason="why",
@@ -516,7 +521,15 @@ def use_locks(locks: Locks, session: Session) -> None:
     )
     show(
         locks.semaphore(
-            "a", limit=1, permits=1, timeout=1.5, ttl=1.5, owner="a", reason="why", session=session
+            "a",
+            limit=1,
+            permits=1,
+            timeout=1.5,
+            time_limit=1.5,
+            ttl=1.5,
+            owner="a",
+            reason="why",
+            session=session,
         )
     )
 

@@ -486,8 +486,24 @@ async def test_try_acquire_without_an_answer_is_an_error(
         await client.locks.lock("l").try_acquire()
     monkeypatch.setattr(grants, "GRACE_SECONDS", 0.01)
     server.mute = True
-    with pytest.raises(ConnectionLost, match="unknown whether the lock is free"):
+    with pytest.raises(ConnectionLost, match="unknown whether the lock is free") as caught:
         await client.locks.lock("other").try_acquire()
+    assert isinstance(caught.value, SessionLost)
+
+
+async def test_try_acquire_raises_the_same_error_if_an_outage_ends_its_session(
+    client: Client,
+) -> None:
+    """Programs may catch either error; a session that was closed is no outage."""
+    closed, session = await client.sessions.open(), await client.sessions.open()
+    await closed.close()
+    with pytest.raises(SessionLost) as caught:
+        await client.locks.lock("l", session=closed).try_acquire()
+    assert not isinstance(caught.value, ConnectionLost)
+    asyncio.get_running_loop().call_soon(session._renewal.lose, "it could not be renewed")
+    with pytest.raises(SessionLost, match="could not be renewed") as caught:
+        await client.locks.lock("l", session=session).try_acquire()
+    assert isinstance(caught.value, ConnectionLost)
 
 
 async def test_a_body_does_not_wait_for_itself(client: Client) -> None:

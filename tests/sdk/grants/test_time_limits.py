@@ -1,0 +1,193 @@
+"""Time limits of locks, lock sets and semaphores."""
+
+# ruff: noqa: PT012 - what raises is the end of `async with`
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import math
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from coordinator.domains import apis
+from coordinator_sdk import (
+    Client,
+    GuardFailed,
+    InvalidRequest,
+    LockLost,
+    NotHeld,
+    WouldDeadlock,
+    sync,
+)
+from coordinator_sdk._grants import time_limit
+from tests.sdk.server import FakeServer
+from tests.support.call_counts import counted_calls
+from tests.support.member import running
+
+SHORT = 0.01
+LONG = 1000
+
+
+class Clock:
+    """The clock of time limits. Moving it fires no timer, as in a blocked event loop."""
+
+    seconds = 0.0
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    """Replace the clock of time limits."""
+    clock = Clock()
+    monkeypatch.setattr(time_limit, "now", lambda: clock.seconds)
+    return clock
+
+
+@pytest.fixture
+async def url(tmp_path: Path) -> AsyncIterator[str]:
+    """The address of a real member."""
+    async with running(tmp_path, domains=apis()) as member:
+        yield f"http://127.0.0.1:{member.port}"
+
+
+def forms(locks: Any) -> list[tuple[Callable[..., Any], Callable[..., Any]]]:
+    """Return a factory for each form of lock, and one for a rival that it excludes."""
+    lock, permit = partial(locks.lock, "l"), partial(locks.semaphore, "l", limit=1)
+    return [
+        (lock, lock),
+        (partial(lock, shared=True), lock),
+        (partial(lock, reentrant=True), lock),
+        (partial(locks.all, "k", "l"), lock),
+        (permit, permit),
+    ]
+
+
+@pytest.mark.medium
+async def test_it_passes_on_while_a_task_ignores_its_cancellation(url: str) -> None:
+    async with Client(url) as client:
+        for make, rival in forms(client.locks):
+            with pytest.raises(LockLost, match=r"time limit of 0\.01 s"):
+                async with make(time_limit=SHORT) as lock:
+                    with contextlib.suppress(asyncio.CancelledError):
+                        await asyncio.Event().wait()
+                    async with rival():
+                        with pytest.raises(GuardFailed):
+                            await client.kv.put("k", "v", guard=lock)
+                    with pytest.raises(WouldDeadlock):
+                        await lock.acquire()
+            await lock.acquire()
+            await lock.lost.wait()
+
+
+@pytest.mark.medium
+async def test_it_passes_on_while_a_thread_is_stuck(url: str) -> None:
+    def work() -> None:
+        with sync.Client(url) as client, sync.Client(url) as other:
+            for (make, _), (_, rival) in zip(forms(client.locks), forms(other.locks), strict=True):
+                with pytest.raises(LockLost, match="time limit"), make(time_limit=SHORT) as lock:
+                    rival().acquire().release()
+                    with pytest.raises(LockLost):
+                        lock.extend()
+                    with pytest.raises(WouldDeadlock):
+                        lock.acquire()
+                lock.acquire().lost.wait()
+                with pytest.raises(LockLost, match="time limit"):
+                    make(time_limit=SHORT)(lambda lock: lock.acquire().release())(rival())
+
+    await asyncio.to_thread(work)
+
+
+@pytest.mark.medium
+async def test_a_write_is_refused_before_a_late_timer_fires(url: str, clock: Clock) -> None:
+    async with Client(url) as client:
+        lock = await client.locks.lock("l", time_limit=LONG).acquire()
+        clock.seconds += LONG
+        with pytest.raises(GuardFailed):
+            await client.kv.put("k", "v", guard=lock)
+
+
+async def test_a_dropped_lock_passes_on(client: Client) -> None:
+    await client.locks.lock("l", time_limit=SHORT).acquire()
+    gc.collect(1)
+    await client.locks.lock("l").acquire()
+
+
+async def test_a_call_is_cancelled_during_an_outage(server: FakeServer, client: Client) -> None:
+    @client.locks.lock("l", time_limit=SHORT)
+    async def work() -> None:
+        server.mute = True
+        await asyncio.Event().wait()
+
+    with pytest.raises(LockLost, match="time limit"):
+        await work()
+    server.mute = False
+
+
+async def test_the_limit_counts_from_the_grant_or_extension(client: Client, clock: Clock) -> None:
+    first = await client.locks.lock("l").acquire()
+    lock = client.locks.lock("l", time_limit=LONG)
+    waiting = asyncio.ensure_future(lock.acquire())
+    await client.kv.put("k", "v")
+    clock.seconds += LONG
+    await first.release()
+    await waiting
+    clock.seconds += LONG - 1
+    await lock.extend(3 * LONG)
+    clock.seconds += 2 * LONG
+    await lock.extend()
+    clock.seconds += LONG - 1
+    assert lock.held
+    clock.seconds += 1
+    with pytest.raises(LockLost):
+        await lock.extend()
+
+
+async def test_an_earlier_timer_never_fires(client: Client, clock: Clock) -> None:
+    released = await client.locks.lock("released").acquire()
+    await released.extend(SHORT)
+    await released.release()
+    with pytest.raises(NotHeld):
+        await released.extend()
+    async with released, client.locks.lock("extended", time_limit=SHORT) as extended:
+        await extended.extend(LONG)
+        later = await client.locks.lock("later", time_limit=SHORT).acquire()
+        await later.lost.wait()
+
+
+async def test_nested_limits(client: Client, clock: Clock) -> None:
+    """An inner object extends the outer limit, and its own limit applies only to its block."""
+    make = partial(client.locks.lock, "l", reentrant=True)
+    outer = await make(time_limit=LONG).acquire()
+    clock.seconds += LONG - 1
+    async with make(time_limit=SHORT) as inner:
+        await inner.extend()
+    clock.seconds += LONG - 1
+    outer.check()
+    await make(time_limit=2 * SHORT).acquire()
+    await outer.lost.wait()
+    assert "0.02 s" in outer.reason_lost
+    assert await client.locks.lock("l").try_acquire()
+
+
+async def test_invalid_limits_are_refused(client: Client) -> None:
+    values: list[Any] = [0, -1, math.nan, math.inf, True, "5"]
+    async with client.locks.lock("held") as lock:
+        for value in values:
+            with pytest.raises(InvalidRequest, match="time_limit"):
+                await lock.extend(value)
+            for make, _ in forms(client.locks):
+                with pytest.raises(InvalidRequest, match="time_limit"):
+                    make(time_limit=value)
+
+
+@pytest.mark.parametrize(("limit", "expected"), [(None, 0), (LONG, 2)])
+async def test_only_a_limit_costs_calls(client: Client, limit: int | None, expected: int) -> None:
+    with counted_calls() as calls:
+        async with client.locks.lock("l", time_limit=limit):
+            pass
+    assert calls.count("Grant._set_countdown") == expected
