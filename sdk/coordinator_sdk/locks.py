@@ -78,7 +78,7 @@ _UNUSED_TOKEN = 1
 """A fencing token that no grant has."""
 
 
-class _Unanswered(ConnectionLost, SessionLost, code=""):
+class _ConnectionOrSessionLost(ConnectionLost, SessionLost, code=""):
     """The cluster did not answer a single attempt to acquire.
 
     An outage ends either the attempt or its session first, so programs catch either error.
@@ -133,7 +133,7 @@ class _Acquirable(Grant):
         return True
 
     def _unanswered_error(self, detail: str = "") -> ConnectionLost:
-        return _Unanswered(
+        return _ConnectionOrSessionLost(
             f"{self._full_name}: the cluster did not respond, so it is unknown whether "
             f"the lock is free{detail}"
         )
