@@ -6,8 +6,8 @@ more than its share of the calls in flight. Instances that keep failing are ejec
 
 from __future__ import annotations
 
+from _thread import RLock  # gevent and eventlet do not patch it, so it works across threads.
 from dataclasses import dataclass
-from threading import RLock
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 

@@ -21,6 +21,13 @@ T = TypeVar("T")
 Address = tuple[socket.AddressFamily, tuple[Any, ...]]
 
 
+def _socket_api(name: str) -> Any:
+    """Return an attribute of `socket` that works in this thread, even under gevent or eventlet."""
+    from . import _green  # Loaded only by programs that connect.
+
+    return _green.original("socket", name) if _green.is_in_client_loop() else getattr(socket, name)
+
+
 async def addresses_of(host: str, port: int) -> list[Address]:
     """Resolve a host; its IPv6 and IPv4 addresses alternate in the result.
 
@@ -30,7 +37,7 @@ async def addresses_of(host: str, port: int) -> list[Address]:
     # Pass bytes: for a str, `getaddrinfo` imports the IDNA codec. A child that another thread forks
     # during that import would inherit its lock, and hang in its own lookup.
     name: Any = host.encode() if host.isascii() else host
-    look_up = partial(socket.getaddrinfo, name, port, type=socket.SOCK_STREAM)
+    look_up = partial(_socket_api("getaddrinfo"), name, port, type=socket.SOCK_STREAM)
     try:
         resolved = look_up(flags=socket.AI_NUMERICHOST)  # A literal address needs no DNS.
     except OSError:
@@ -114,7 +121,7 @@ async def connect(host: str, port: int, *, timeout: float | None = None) -> sock
 
 
 async def _open(family: socket.AddressFamily, sockaddr: tuple[Any, ...]) -> socket.socket:
-    connection = socket.socket(family, socket.SOCK_STREAM)
+    connection: socket.socket = _socket_api("socket")(family, socket.SOCK_STREAM)
     try:
         connection.setblocking(False)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -5,17 +5,20 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import queue
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
-from queue import SimpleQueue
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
 from ..errors import InvalidRequest, WouldDeadlock
 from .arguments import check_non_negative_int
+
+if TYPE_CHECKING:
+    from .._green import Hub
 
 _log = logging.getLogger("coordinator_sdk")
 
@@ -104,20 +107,35 @@ class TaskThread(threading.Thread):
     """Runs the calls of the current task one after another, and ends with that task.
 
     So thread-local resources, such as a database connection, serve many calls. The thread is
-    replaced after a call that raises, because such a resource may be broken for good.
+    replaced after a call that raises, because such a resource may be broken for good. With a
+    ``hub``, it is one of the greenlets of gevent or eventlet.
 
     Attributes:
         is_busy: Whether a call is running.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, hub: Hub | None) -> None:
         super().__init__(name=name, daemon=True)
         self.is_busy = False
-        self.calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self.start()
+        self._hub = hub
+        self._calls: queue.SimpleQueue[Callable[[], None] | None]
+        if hub is None:
+            self._calls = queue.SimpleQueue()
+            self.start()
+        else:
+            # The C queue would block all greenlets, and gevent's belongs to the creating thread.
+            self._calls = vars(queue)["_PySimpleQueue"]()
+            hub.spawn(self.start)
+
+    def submit(self, call: Callable[[], None] | None) -> None:
+        """Queue a call; None ends the thread."""
+        if self._hub is None:
+            self._calls.put(call)
+        else:
+            self._hub.spawn(partial(self._calls.put, call))
 
     def run(self) -> None:
-        for call in iter(self.calls.get, None):
+        for call in iter(self._calls.get, None):
             self.is_busy = True
             call()
             self.is_busy = False
@@ -127,17 +145,30 @@ class TaskThread(threading.Thread):
 _task_threads = WeakKeyDictionary["asyncio.Task[Any]", TaskThread]()
 
 
-def _thread_of(task: asyncio.Task[Any], name: str) -> TaskThread:
-    if task not in _task_threads:
-        _task_threads[task] = TaskThread(name)
+def _start_call(call: Callable[[], None], name: str, task: asyncio.Task[Any] | None) -> None:
+    """Start a call in the thread of a task, or without a task in a thread of its own."""
+    if task is not None and task in _task_threads:
+        _task_threads[task].submit(call)
+        return
+    from .. import _green  # Loaded only by programs that need a thread.
+
+    hub = _green.program_hub()
+    if hub is None and _green.is_in_client_loop():
+        _green.start_native(call)  # A greenlet in the loop's thread would never run.
+    elif task is not None:
+        _task_threads[task] = TaskThread(name, hub)
         task.add_done_callback(_end_thread)
-    return _task_threads[task]
+        _task_threads[task].submit(call)
+    elif hub is None:
+        threading.Thread(target=call, name=name, daemon=True).start()
+    else:
+        hub.spawn(lambda: threading.Thread(target=call, name=name, daemon=True).start())
 
 
 def _end_thread(task: asyncio.Task[Any]) -> None:
     task.remove_done_callback(_end_thread)
     if (thread := _task_threads.pop(task, None)) is not None:
-        thread.calls.put(None)
+        thread.submit(None)
 
 
 async def call_in_thread(
@@ -189,10 +220,7 @@ async def call_in_thread(
 
     target = partial(copy_context().run, run)
     try:
-        if on_end is None or task is None:
-            threading.Thread(target=target, name=name, daemon=True).start()
-        else:
-            _thread_of(task, name).calls.put(target)
+        _start_call(target, name, None if on_end is None else task)
     except RuntimeError as error:  # The process cannot have another thread.
         settle(error)
     await ended

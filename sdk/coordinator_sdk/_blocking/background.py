@@ -16,8 +16,10 @@ import weakref
 from collections import deque
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
+from .. import _green
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
+from .native import NativeLoop, NativeThread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -54,6 +56,7 @@ class Job(Generic[T]):
         work: Callable[[], Any],
         undo: Callable[[T], Coroutine[Any, Any, Any] | None] | None,
         must_finish: bool,
+        wakeup: _green.Wakeup | None = None,
     ) -> None:
         self.error: BaseException | None = None
         self._work = work
@@ -64,8 +67,9 @@ class Job(Generic[T]):
         self._is_answered = False
         self.task: asyncio.Task[T] | None = None
         # A bare lock for each job: an interrupted thread cannot keep the loop from releasing it.
-        self._unanswered = threading.Lock()
-        self._unanswered.acquire()
+        self._unanswered = wakeup or _green.native_lock()
+        if wakeup is None:
+            self._unanswered.acquire()
 
     def wait(self) -> None:
         """Wait for the outcome; runs in the calling thread."""
@@ -154,6 +158,8 @@ class Background:
     Attributes:
         loop: Its event loop.
         thread: The thread.
+        ident: The thread's native id, while it runs.
+        hub: Runs the program's functions under gevent or eventlet.
         generation: Identifies the process that created it; a forked child has another one.
         jobs: The jobs that threads are waiting for.
         is_stopped: Whether the loop has stopped accepting work.
@@ -168,8 +174,15 @@ class Background:
         self._cleanup_refs: dict[int, CleanupRef] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._sweeper: asyncio.TimerHandle | None = None
-        self.thread = ClientThread(target=self._serve, name="coordinator-client", daemon=True)
-        self.loop = asyncio.new_event_loop()
+        self.ident: int | None = None
+        self.hub: _green.Hub | None = None
+        self.thread: ClientThread | NativeThread
+        if _green.library() is None:
+            self.thread = ClientThread(target=self._serve, name="coordinator-client", daemon=True)
+            self.loop = asyncio.new_event_loop()
+        else:
+            self.thread = NativeThread(self._serve)
+            self.loop = NativeLoop()
 
     @property
     def is_inherited(self) -> bool:
@@ -195,15 +208,17 @@ class Background:
         """
         if sys.is_finalizing():
             raise ClientClosed("the interpreter is shutting down: no more requests can be sent")
-        job = Job(work, undo, must_finish)
-        if threading.current_thread() is self.thread:
+        if _green.native_ident() == self.ident:
             if not must_finish:
                 raise ClientClosed(
                     "the sync client cannot be used from its own event loop: move the call out "
                     "of the callback, or into another thread"
                 )
-            job.begin(self)  # a finalizer that the garbage collector runs here cannot wait
+            # A finalizer that the garbage collector runs here cannot wait.
+            Job(work, undo, must_finish).begin(self)
             return cast("T", None)
+        wakeup = None if _green.library() is None else self._green_wakeup()
+        job = Job(work, undo, must_finish, wakeup)
         try:
             self._submit(job)
             job.wait()
@@ -218,6 +233,13 @@ class Background:
             raise error
         finally:
             del job, error  # break the reference cycle through the traceback
+
+    def _green_wakeup(self) -> _green.Wakeup:
+        """Return what the calling greenlet waits for, and adopt the hub of the main thread."""
+        if self.hub is None and not self.is_stopped and (hub := _green.current_hub()).is_main:
+            self._let_hub_end = hub.keep_alive()  # The program may wait for a handler's call.
+            self.hub = hub
+        return _green.Wakeup()
 
     def _submit(self, job: Job[Any]) -> None:
         self.jobs.add(job)
@@ -308,6 +330,8 @@ class Background:
             self.loop.stop()
 
     def _serve(self) -> None:
+        self.ident = _green.native_ident()
+        _green.this_thread.background = self
         loop = self.loop
         asyncio.set_event_loop(loop)
         try:
@@ -323,3 +347,6 @@ class Background:
             loop.close()
             for job in list(self.jobs):
                 job.fail(closed_error())
+            if self.hub is not None:
+                self.hub.spawn(self._let_hub_end)
+            self.ident = None

@@ -13,6 +13,7 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from .. import _green
 from .._base.work import TaskThread
 from .._connection.process import PROCESS
 from .._workers import sigterm
@@ -227,7 +228,7 @@ class Portal:
         background = self._background
         if background is None or background.is_inherited or sys.is_finalizing():
             return
-        if threading.current_thread() is not background.thread and background.thread.ident:
+        if _green.native_ident() != background.ident and background.thread.ident:
             background.thread.join(within)
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
@@ -266,6 +267,7 @@ def _close_all() -> None:
         for thread in threading.enumerate()
         if not (thread is threading.current_thread() or isinstance(thread, ClientThread))
         and (not isinstance(thread, TaskThread) or thread.is_busy)
+        and thread.ident not in _green.own_idents
     ]
     if others:
         # A child of `multiprocessing` gets here before it has waited for its other threads.

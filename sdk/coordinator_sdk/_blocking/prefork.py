@@ -10,9 +10,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import socket
 import sys
 from typing import TYPE_CHECKING, Any
+
+from .._green import native_socketpair
 
 if TYPE_CHECKING:
     from ..client import Client
@@ -25,8 +26,7 @@ class Takeover:
     """The channel through which a forked child claims the functions of its parent."""
 
     def __init__(self) -> None:
-        self._parent, self._child = socket.socketpair()
-        self._parent.setblocking(False)
+        self._parent, self._child = native_socketpair()
 
     async def serve(self, client: Client) -> None:
         """Stop the client's workers once a child has claimed them; runs in the parent."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 from contextvars import copy_context
 from functools import partial
-from threading import Lock, Thread
 from typing import TYPE_CHECKING
 
 from .. import signals as _signals
@@ -61,7 +61,7 @@ class Questions(SyncStream[Question]):
         check_workers(workers)
         check_handler(function, is_async=False)
         limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
-        reading = Lock()
+        reading = threading.Lock()
 
         def work() -> None:
             while True:
@@ -122,7 +122,10 @@ def _run_workers(work: Callable[[], None], workers: int) -> None:
         except (Exception, SystemExit) as error:  # All workers end for the same reason.
             errors.append(error)
 
-    threads = [Thread(target=copy_context().run, args=(run,), daemon=True) for _ in range(workers)]
+    threads = [
+        threading.Thread(target=copy_context().run, args=(run,), daemon=True)
+        for _ in range(workers)
+    ]
     sigterm.update()  # The threads cannot install a signal handler.
     for thread in threads:
         thread.start()

@@ -1,7 +1,7 @@
 """The client's credential: which request (the *proof*) presents it, and when to renew it.
 
 No loop and no socket; time, in seconds of the client's clock, and randomness are passed in. The
-only outside code called from here is the function of a `Token`.
+only outside code called from here is the function of a `Token`, and the only input a secret file.
 """
 
 from __future__ import annotations
@@ -56,11 +56,25 @@ class _SharedCredential:
         given: The credential with which the client was created.
         current: The credential to present.
         next_password: The password of a change whose outcome is unknown; empty for none.
+        file_secret: What the credential's file held when it was last readable.
     """
 
     def __init__(self, given: Credential | None) -> None:
         self.given = self.current = given
         self.next_password = ""
+        self.file_secret = ""
+
+    def reread(self) -> str:
+        """Adopt the secret in the credential's file if that has changed; return `file_secret`."""
+        given = self.given
+        secret = "" if given is None else given._read_file()
+        if secret.strip() and secret != self.file_secret:
+            self.file_secret = secret
+            if isinstance(given, Password):
+                self.current = Password(given.user, secret)
+            elif isinstance(given, ApiKey):
+                self.current = ApiKey(secret)
+        return self.file_secret
 
 
 class CredentialProvider:
@@ -77,6 +91,7 @@ class CredentialProvider:
             )
         self._credential = _SharedCredential(auth)
         self._random = random
+        self._tried_file_secret = ""
         self._token = ""
         self._renew_at = self._expires_at = NEVER
         self.is_anonymous: bool = False
@@ -90,6 +105,16 @@ class CredentialProvider:
     def _auth(self) -> Credential | None:
         return self._credential.current
 
+    @property
+    def has_file(self) -> bool:
+        """Whether the credential comes from a file."""
+        given = self._credential.given
+        return given is not None and bool(given._path)
+
+    def has_file_changed(self) -> bool:
+        """Return whether the credential's file has changed since the last proof."""
+        return self._credential.reread() != self._tried_file_secret
+
     async def proof(self, at: float, *, is_renewal: bool = False) -> Proof | None:
         """Return the request that authenticates the client; None if it has no credential.
 
@@ -101,6 +126,7 @@ class CredentialProvider:
             ConnectFailed: The token function raised; it may work later.
             Unauthenticated: The token function returned no token.
         """
+        self._tried_file_secret = self._credential.reread()
         auth = self._auth
         if auth is None:
             return None
@@ -204,7 +230,8 @@ class CredentialProvider:
     @property
     def _is_renewable(self) -> bool:
         auth = self._auth
-        return isinstance(auth, Password) or (isinstance(auth, Token) and callable(auth.token))
+        has_function = isinstance(auth, Token) and callable(auth.token)
+        return isinstance(auth, Password) or has_function or self.has_file
 
     @property
     def token(self) -> str:
@@ -247,7 +274,7 @@ async def _fetch_token(auth: Token) -> str:
         elif callable(text):
             from .._threads import run_in_thread  # Loaded only for a synchronous token function.
 
-            text = await run_in_thread(text)
+            text = await run_in_thread(text, is_users=True)
         if inspect.isawaitable(text):
             text = await text
     except Exception as error:

@@ -7,7 +7,7 @@ as a generator does, and the thread then serves somebody else. The flow is there
 * in AnyIO's pool, the task that awaits the call. FastAPI runs the dependencies and the endpoint of
   one request as separate calls, one after another, and these may nest.
 * in a pool of the standard library, the submitted call.
-* otherwise, the thread.
+* otherwise, the thread, or the greenlet under gevent and eventlet.
 
 Within one call or thread, `CallStack` separates the calls of any other pool. It is also the
 fallback if a known pool changes its internals.
@@ -28,6 +28,7 @@ import weakref
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from .. import _green
 from .call_stacks import CallStack
 
 if TYPE_CHECKING:
@@ -68,8 +69,11 @@ def current_caller() -> ThreadCaller:
     if isinstance(call, asyncio.Future):
         return replace(_anyio_caller(call), stack=CallStack.current())
     if call is None:
+        # A `threading.local` that was created before the patching is shared by all greenlets.
+        green = _green.library()
+        owner = _thread if green is None else green.getcurrent()
         # Unlike a thread's id, this object is not reused once the thread has ended.
-        flow = vars(_thread).setdefault("flow", object())
+        flow = vars(owner).setdefault("_coordinator_flow", object())
     else:
         flow = call[:2] if isinstance(call, tuple) else weakref.ref(call)
     hash(flow)  # A weak reference can be hashed only while its referent lives, and then keeps that.

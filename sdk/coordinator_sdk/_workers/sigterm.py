@@ -53,7 +53,7 @@ class _State:
 
     def reset(self) -> None:
         """Forget all workers; those of a parent process are not the child's to drain."""
-        self.lock = threading.RLock()
+        self.lock = _thread.RLock()  # Never patched, so the native threads of clients can share it.
         self.watched: tuple[weakref.ref[Workers], ...] = ()
         self.is_new = False
         self.draining: list[Workers] = []

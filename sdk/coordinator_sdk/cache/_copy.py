@@ -6,9 +6,9 @@ complete. The copy is at the lowest of these revisions; later events stay buffer
 
 from __future__ import annotations
 
-from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple
 
+from .._green import native_lock
 from ..kv._events import EventStream
 from ..protocol.kv import KeyValue, Range, RangeResult, Watch
 from ..protocol.services import Instance, ServiceDiscover, ServiceDiscoverResult
@@ -73,7 +73,7 @@ class LocalCopy:
         self.keys: dict[bytes, KeyValue] = {}
         self.services: dict[str, Instances] = {}
         self.retained: dict[str, set[str]] = {}
-        self.lock = Lock()
+        self.lock = native_lock()
         self.streams: Sequence[EventStream | ServiceStream] = ()
         self.on_change: Callable[[], object] | None = None
 

@@ -1,0 +1,1 @@
+"""The SDK under the runtimes that applications use."""
