@@ -29,9 +29,7 @@ class Widgets(SyncWrapper[_widgets.Widgets], covers=_widgets.Widgets):
 
 '''
 
-SYNC_ATTRIBUTE = """\
-        self.widgets = Widgets(portal, inner.widgets, lambda: portal.client.widgets)
-"""
+SYNC_ATTRIBUTE = "    widgets = Widgets\n"
 
 EVERY_CALL = """\
 
@@ -109,7 +107,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
         (r"^from \. import topics .*\n", "from . import widgets as _widgets\n"),
         (r'^    "Used",\n', '    "Widgets",\n'),
         (r"^(?=@documented_like\(_cluster\.Cluster\))", SYNC_CLASS),
-        (r"^        self\.discovery = .*\n", SYNC_ATTRIBUTE),
+        (r"^    discovery = .*\n", SYNC_ATTRIBUTE),
     ),
     "tests/sdk/every_call/asynchronous.py": (
         (

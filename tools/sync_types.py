@@ -82,6 +82,8 @@ class Stub:
             member = inspect.getattr_static(kind, name)
             if name in inherited and name not in vars(kind):
                 continue
+            if inspect.isclass(member):  # A part of the client, which `_assigned` has written.
+                continue
             if name == "__exit__":
                 members.append("def __exit__(self, *exc: object) -> None: ...")
             elif name in DUNDERS or not name.startswith("_"):
@@ -93,6 +95,9 @@ class Stub:
     def _assigned(self, kind: type, body: ast.ClassDef | None) -> Iterator[str]:
         """Write out the attributes that ``__init__`` makes, each of them a wrapper."""
         explained = attribute_docs(twin_of(kind))
+        for part, member in vars(kind).items():
+            if inspect.isclass(member):
+                yield f"{part}: {member.__name__}\n{docstring(explained.get(part))}"
         for node in ast.walk(body) if body else ():
             match node:
                 case ast.Assign(

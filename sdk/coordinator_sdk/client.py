@@ -123,9 +123,10 @@ class Client(AsyncOnly, ExplainsAttributes):
         auth: Users, roles, permissions and API keys.
     """
 
-    kv: KV
-    leases: Leases
-    sessions: Sessions
+    # `__init__` creates the first three at once; they are declared here so that mocks find them.
+    kv: KV = lazy_part(".kv", "KV")
+    leases: Leases = lazy_part(".leases", "Leases")
+    sessions: Sessions = lazy_part(".sessions", "Sessions")
     services: Services = lazy_part(".services", "Services")
     locks: Locks = lazy_part(".locks", "Locks")
     consumers: Consumers = lazy_part(".consumers", "Consumers")

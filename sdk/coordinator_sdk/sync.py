@@ -802,34 +802,38 @@ class Client(SyncWrapper[_client.Client]):
     locks and sessions.
     """
 
+    # Mocks inspect these classes; `__init__` gives each client an instance of each.
+    kv = KV
+    leases = Leases
+    sessions = Sessions
+    services = Services
+    locks = Locks
+    semaphores = Semaphores
+    consumers = Consumers
+    elections = Elections
+    topics = Topics
+    config = Configuration
+    discovery = Discovery
+    limits = RateLimits
+    schedules = Schedules
+    jobs = Jobs
+    groups = Groups
+    latches = Latches
+    namespaces = Namespaces
+    quotas = Quotas
+    cluster = Cluster
+    auth = Auth
+
     @arguments_of(_client.Client.__init__)
     @documented_like(_client.Client.__init__)
     def __init__(self, *endpoints: str, **options: Any) -> None:
         """See `coordinator_sdk.Client`."""
         portal = Portal(partial(_make_client, *endpoints, **options))
         super().__init__(portal, portal.client, lambda: portal.client)
-        inner = portal.client
-        self.kv = KV(portal, inner.kv, lambda: portal.client.kv)
-        self.leases = Leases(portal, inner.leases, lambda: portal.client.leases)
-        self.sessions = Sessions(portal, inner.sessions, lambda: portal.client.sessions)
-        self.services = Services(portal, inner.services, lambda: portal.client.services)
+        for name, kind in _PARTS.items():
+            current = partial(_part_of, portal, name)
+            setattr(self, name, kind(portal, current(), current))
         self.services._client = weakref.ref(self)
-        self.locks = Locks(portal, inner.locks, lambda: portal.client.locks)
-        self.semaphores = Semaphores(portal, inner.semaphores, lambda: portal.client.semaphores)
-        self.consumers = Consumers(portal, inner.consumers, lambda: portal.client.consumers)
-        self.elections = Elections(portal, inner.elections, lambda: portal.client.elections)
-        self.topics = Topics(portal, inner.topics, lambda: portal.client.topics)
-        self.config = Configuration(portal, inner.config, lambda: portal.client.config)
-        self.discovery = Discovery(portal, inner.discovery, lambda: portal.client.discovery)
-        self.limits = RateLimits(portal, inner.limits, lambda: portal.client.limits)
-        self.schedules = Schedules(portal, inner.schedules, lambda: portal.client.schedules)
-        self.jobs = Jobs(portal, inner.jobs, lambda: portal.client.jobs)
-        self.groups = Groups(portal, inner.groups, lambda: portal.client.groups)
-        self.latches = Latches(portal, inner.latches, lambda: portal.client.latches)
-        self.namespaces = Namespaces(portal, inner.namespaces, lambda: portal.client.namespaces)
-        self.quotas = Quotas(portal, inner.quotas, lambda: portal.client.quotas)
-        self.cluster = Cluster(portal, inner.cluster, lambda: portal.client.cluster)
-        self.auth = Auth(portal, inner.auth, lambda: portal.client.auth)
 
     connected = Attribute(bool)
     endpoint = Attribute(str)
@@ -876,6 +880,14 @@ class Client(SyncWrapper[_client.Client]):
         return self.connect()
 
     __exit__ = tracked_exit(_prepare_exit)
+
+
+_PARTS = {name: kind for name, kind in vars(Client).items() if isinstance(kind, type)}
+
+
+def _part_of(portal: Portal, name: str) -> Any:
+    """Return a part of this process's asynchronous client."""
+    return getattr(portal.client, name)
 
 
 def _make_client(*endpoints: str, **options: Any) -> _client.Client:

@@ -24,10 +24,11 @@ class ExplainsAttributes:
         if name.startswith("_"):
             return ""
         # Aliases from earlier releases are left out: their functions have other names.
+        members = {each: getattr(type(self), each, None) for each in dir(self) if each[0] != "_"}
         names = [
             each
-            for each in dir(self)
-            if each[0] != "_" and getattr(getattr(type(self), each, None), "__name__", each) == each
+            for each, member in members.items()
+            if isinstance(member, type) or getattr(member, "__name__", each) == each
         ]
         return f"choose from {', '.join(names)}"
 

@@ -101,9 +101,9 @@ class LazyPart:
         self._name = name
 
     def __get__(self, client: Any, owner: type | None = None) -> Any:
-        if client is None:
-            return self
         kind = getattr(import_module(self._module, "coordinator_sdk"), self._kind)
+        if client is None:
+            return kind  # Mocks and `help` inspect the client's class.
         # Another thread may have been first.
         return vars(client).setdefault(self._name, client._make_part(kind))
 
