@@ -7,6 +7,7 @@ test process if it is importable; otherwise the fixtures start the ``coordinator
 from __future__ import annotations
 
 import contextlib
+import os
 from typing import TYPE_CHECKING
 
 import pytest
@@ -23,10 +24,55 @@ if TYPE_CHECKING:
 MAY_HOLD = "coordinator_may_hold"
 _HOLDINGS: pytest.StashKey[Holdings] = pytest.StashKey()
 _HAS_FAILED: pytest.StashKey[bool] = pytest.StashKey()
+_SHARED_OPTION = "coordinator_shared_server"
+_SHARED_SERVER: pytest.StashKey[EmbeddedCoordinator] = pytest.StashKey()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Declare the setting."""
+    parser.addini(
+        _SHARED_OPTION,
+        "start one Coordinator server for all tests, before the application is imported",
+        type="bool",
+        default=False,
+    )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Start the shared server before pytest-django or a conftest imports the application."""
+    _start_shared_server(early_config)
+
+
+def _start_shared_server(config: pytest.Config) -> None:
+    """Point the environment at one server until pytest ends, if the project asks for that."""
+    if _SHARED_SERVER in config.stash or not config.getini(_SHARED_OPTION):
+        return
+    from .testing._program import fixture_server
+
+    stack = contextlib.ExitStack()
+    config.add_cleanup(stack.close)
+    server = stack.enter_context(fixture_server([], is_cluster=False))
+    config.stash[_SHARED_SERVER] = server
+    monkeypatch = stack.enter_context(pytest.MonkeyPatch.context())
+    _redirect_clients(monkeypatch, server.url)
+    for kind in ("CACERT", "CERT", "KEY"):
+        monkeypatch.delenv(f"COORDINATOR_{kind}", raising=False)
+
+
+def _redirect_clients(monkeypatch: pytest.MonkeyPatch, url: str) -> None:
+    """Point default clients at ``url``, without credentials."""
+    monkeypatch.setenv("COORDINATOR_ENDPOINTS", url)
+    if "COORDCTL_ENDPOINTS" in os.environ:  # coordctl prefers it.
+        monkeypatch.setenv("COORDCTL_ENDPOINTS", url)
+    for kind in ("API_KEY", "TOKEN", "USER", "PASSWORD"):
+        monkeypatch.delenv(f"COORDINATOR_{kind}", raising=False)
+        monkeypatch.delenv(f"COORDINATOR_{kind}_FILE", raising=False)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Declare the marker."""
+    _start_shared_server(config)  # A plugin that a conftest loads misses the earlier hook.
     config.addinivalue_line(
         "markers",
         f"{MAY_HOLD}(*names): the test may end while it holds locks, permits, leaderships or "
@@ -89,15 +135,11 @@ def _tracking(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, url: str
 ) -> Iterator[None]:
     """Point default clients at ``url``, without credentials, and track what they acquire."""
-    from . import credentials
-    from .client import ENDPOINTS_VARIABLE
     from .testing._holdings import Holdings
 
-    monkeypatch.setenv(ENDPOINTS_VARIABLE, url)
-    for kind in ("API_KEY", "TOKEN", "USER", "PASSWORD"):
-        variable = getattr(credentials, f"{kind}_VARIABLE")
-        monkeypatch.delenv(variable, raising=False)
-        monkeypatch.delenv(f"{variable}_FILE", raising=False)
+    # A module that this test imports first must not keep the address of a short-lived server.
+    if _SHARED_SERVER not in request.config.stash:
+        _redirect_clients(monkeypatch, url)
     stash = request.node.stash
     if _HOLDINGS in stash:  # another fixture of this test is tracking already
         yield
@@ -125,10 +167,13 @@ def coordinator_server(
     monkeypatch: pytest.MonkeyPatch,
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCoordinator]:
-    """A server for this test alone; ``Client()`` connects to it."""
+    """A server for this test alone, or the shared server; ``Client()`` connects to it."""
     from .testing._program import fixture_server
 
-    with fixture_server(coordinator_options, is_cluster=False) as server:
+    with contextlib.ExitStack() as stack:
+        server = request.config.stash.get(_SHARED_SERVER, None)
+        if server is None or coordinator_options:
+            server = stack.enter_context(fixture_server(coordinator_options, is_cluster=False))
         with _tracking(request, monkeypatch, server.url):
             yield server
 

@@ -2,8 +2,6 @@
 
 import os
 
-COORDINATOR = os.environ.get("COORDINATOR_ENDPOINTS", "http://127.0.0.1:2379")
-
 SECRET_KEY = os.environ.get("SECRET_KEY", "for development only")
 ALLOWED_HOSTS = ["localhost", "127.0.0.1"]
 DATABASES = {

@@ -43,8 +43,7 @@ def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytes
 def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Path) -> None:
     """The tests that the page shows pass in a fresh folder, without a conftest."""
     files = blocks(repository / "docs/howto/testing.md")
-    assert list(files) == ["test_orders.py", "test_reports.py", "test_shop.py"]
-    files["shop.py"] = blocks(repository / "docs/howto/web-frameworks.md")["shop.py"]
+    del files["pytest.ini"], files["test_shop.py"]  # See test_shared_server.py.
     for name, text in files.items():
         (project.path / name).write_text(text)
     project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=6)

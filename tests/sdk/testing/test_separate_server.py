@@ -56,7 +56,9 @@ def test_the_fixtures_run_the_program(project: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("PATH", str(PROGRAMS), prepend=os.pathsep)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     plugin = ("-p", "coordinator_sdk.pytest_plugin")
-    assert "3 passed" in run(sys.executable, "-m", "pytest", *plugin, cwd=project)
+    first_example = blocks(ROOT / "docs/howto/testing.md")["test_orders.py"]
+    (project / "test_first_example.py").write_text(first_example)
+    assert "5 passed" in run(sys.executable, "-m", "pytest", *plugin, cwd=project)
 
 
 @pytest.mark.nightly
