@@ -43,7 +43,9 @@ class LoopBound:
         self.closed = False
         self.connects_itself = False
         self.make_successor: Callable[[], Self] | None = None
-        self._successor: Self | None = None
+        self._is_replaced = False
+        self._newest: list[Self] = []
+        """The latest successor. All predecessors share the list, so none keeps another alive."""
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
@@ -98,10 +100,10 @@ class LoopBound:
         """
         if self.closed:
             raise self.not_connected()
-        if self._successor is None and self._loop is asyncio.get_running_loop():
+        if self._is_replaced:
+            return self._newest[0].here()
+        if self._loop is asyncio.get_running_loop():
             return self
-        if self._successor is not None:
-            return self._successor.here()
         if self._loop is None:
             if not self.connects_itself:
                 raise self.not_connected()
@@ -112,9 +114,12 @@ class LoopBound:
             )
         elif self.is_elsewhere():
             assert self.make_successor is not None
-            self._successor = self.make_successor()
+            successor = self.make_successor()
+            successor._newest = self._newest
+            self._newest[:] = [successor]
+            self._is_replaced = True
             self._sever("the client's event loop has ended")
-            return self._successor.here()
+            return successor.here()
         return self
 
     def begin(self) -> asyncio.Future[None]:
@@ -139,7 +144,7 @@ def _forked() -> None:
     """In a forked child, abandon the parent's connections and prepare their successors."""
     for link in begun_connections():
         _inherited.append(link)
-        if not link.closed and link._successor is None and link.make_successor is not None:
+        if not link.closed and not link._is_replaced and link.make_successor is not None:
             with contextlib.suppress(ClientClosed):
                 link.make_successor()
         link.closing = link.closed = True

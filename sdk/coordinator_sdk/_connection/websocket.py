@@ -7,6 +7,7 @@ between that core and the transport, and explains why a connection failed.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
 from ssl import SSLError
@@ -186,11 +187,24 @@ class WebSocket(asyncio.Protocol):
         """Close this process's end of the socket, and nothing else.
 
         It touches neither the event loop nor the peer: the loop may have ended, or both may belong
-        to a parent process. The descriptor is redirected to the null device, in case it is still
-        used.
+        to a parent process. Unless the loop is closed, it may still use the descriptor, which is
+        therefore redirected to the null device.
         """
-        socket = None if self._transport is None else self._transport.get_extra_info("socket")
-        if socket is not None and socket.fileno() >= 0:
+        if self._transport is None:
+            return
+        socket = self._transport.get_extra_info("socket")
+        if socket is None or socket.fileno() < 0:
+            return
+        loop = self.lost.get_loop()
+        # asyncio has no public way to close a transport after its loop, yet warns of an open one.
+        tcp_transport: Any = getattr(loop, "_transports", {}).get(socket.fileno())
+        if loop.is_closed() and hasattr(tcp_transport, "_sock"):
+            with contextlib.suppress(RuntimeError):  # The loop refuses the final callback.
+                self._transport.abort()
+            tcp_transport._sock.close()
+            tcp_transport._sock = None
+            self._transport = None
+        else:
             devnull = os.open(os.devnull, os.O_RDWR)
             os.dup2(devnull, socket.fileno(), inheritable=False)
             os.close(devnull)

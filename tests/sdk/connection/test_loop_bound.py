@@ -6,7 +6,7 @@ import asyncio
 import gc
 import os
 import threading
-import warnings
+import weakref
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import Any
@@ -21,7 +21,6 @@ pytestmark = [
     pytest.mark.production,
     pytest.mark.process,
     pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork"),
-    pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning"),
 ]
 
 
@@ -34,11 +33,9 @@ def coordinator() -> Iterator[CoordinatorProcess]:
 
 @pytest.fixture(autouse=True)
 def unclosed() -> Iterator[None]:
-    """An event loop that ends leaves its sockets to be collected, and Python says so."""
+    """Collect garbage, so that an unclosed socket warns in the test that has left it."""
     yield
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", ResourceWarning)
-        gc.collect()
+    gc.collect()
 
 
 def in_a_child(work: Callable[[], object]) -> int:
@@ -184,3 +181,25 @@ def test_a_lock_in_a_new_event_loop_gets_a_new_session(
 
     assert asyncio.run(connect()) != asyncio.run(session())
     asyncio.run(client.close())
+
+
+def test_finished_event_loops_leave_nothing_behind(coordinator: CoordinatorProcess) -> None:
+    """Their sockets are closed at once, and an old connection keeps no later one alive."""
+    client = Client(coordinator.url)
+    first = client._link
+    asyncio.run(client.connect())
+    links = []
+    sockets = []
+
+    async def use() -> None:
+        await client.kv.get("a")
+        link: Any = first.here()
+        links.append(weakref.ref(link))
+        sockets.append(link._socket._transport.get_extra_info("socket"))
+
+    for _ in range(4):
+        asyncio.run(use())
+    asyncio.run(client.close())
+    assert [socket.fileno() for socket in sockets] == [-1] * 4
+    gc.collect()
+    assert [link() for link in links[:-1]] == [None] * 3
