@@ -11,7 +11,7 @@ from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, ApiKey, InvalidRequest, Password, Token
 from coordinator_sdk.client import endpoints_of
-from coordinator_sdk.credentials import secret_of, token_of
+from coordinator_sdk.credentials import _with_source, secret_of, token_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -161,6 +161,8 @@ def credential_of(settings: Settings) -> tuple[Credential | None, str]:
             if kind == "token" and (token := token_of(os.environ, f"{prefix}TOKEN")):
                 return token, ""
             if value := settings.variable(prefix, kind):
+                if kind == "api_key":
+                    return _with_source(ApiKey(value), os.environ, f"{prefix}API_KEY"), ""
                 return _credential(settings, kind, value)
     return None, ""
 
@@ -173,9 +175,13 @@ def _credential(settings: Settings, kind: str, value: str) -> tuple[Credential |
     if password := settings.flag("password"):
         return Password(value, password), ""
     user, colon, password = value.partition(":")
-    if not colon and not (password := settings.text("password")):
-        return None, user
-    return Password(user, password), ""
+    if colon:
+        return Password(user, password), ""
+    if settings.flag("password") is None:
+        for prefix in PREFIXES:
+            if password := settings.variable(prefix, "password"):
+                return _with_source(Password(user, password), os.environ, f"{prefix}PASSWORD"), ""
+    return None, user
 
 
 def _with_https(endpoints: str) -> str:

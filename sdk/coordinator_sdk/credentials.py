@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Self, SupportsIndex
+from typing import Any, Self, SupportsIndex, TypeVar
 
 from .errors import InvalidRequest
 from .files import read_secret
@@ -39,8 +39,33 @@ class _Unpicklable:
         return self
 
 
+class _Secret(_Unpicklable):
+    """A credential, which may have been read from a file."""
+
+    _path = ""
+
+    def _read_file(self) -> str:
+        """Return the secret that its file holds now; empty if there is no readable file."""
+        try:
+            # A pipe delivers its secret only once, and a second read could block.
+            return read_secret(self._path) if os.path.isfile(self._path) else ""
+        except (OSError, ValueError):
+            return ""
+
+
+_SecretT = TypeVar("_SecretT", bound=_Secret)
+
+
+def _with_source(credential: _SecretT, environment: Mapping[str, str], variable: str) -> _SecretT:
+    """Record the file from which `secret_of` has read a credential's secret, if any."""
+    if not environment.get(variable, "").rstrip("\r\n"):
+        path = os.path.abspath(environment[f"{variable}_FILE"].strip())
+        object.__setattr__(credential, "_path", path)
+    return credential
+
+
 @dataclass(frozen=True)
-class Password(_Unpicklable):
+class Password(_Secret):
     """A user with a password.
 
     The client logs in once, and renews the resulting token before it expires.
@@ -63,7 +88,7 @@ class Password(_Unpicklable):
 
 
 @dataclass(frozen=True)
-class Token(_Unpicklable):
+class Token(_Secret):
     """A bearer token, such as a JWT.
 
     Attributes:
@@ -83,7 +108,7 @@ class Token(_Unpicklable):
 
 
 @dataclass(frozen=True)
-class ApiKey(_Unpicklable):
+class ApiKey(_Secret):
     """A long-lived key for a program, as printed by ``coordctl api-key create``.
 
     Attributes:
@@ -169,19 +194,19 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
     Args:
         environment: ``COORDINATOR_API_KEY``, else ``COORDINATOR_TOKEN``, else ``COORDINATOR_USER``,
             which may be ``name:password``, with ``COORDINATOR_PASSWORD``. With the suffix
-            ``_FILE``, a variable names a file that holds the secret.
+            ``_FILE``, a variable names a file that holds the secret; clients follow its changes.
 
     Raises:
         InvalidRequest: There is a user without a password, or a file cannot be read.
     """
     if key := secret_of(environment, API_KEY_VARIABLE).strip():
-        return ApiKey(key)
+        return _with_source(ApiKey(key), environment, API_KEY_VARIABLE)
     if token := token_of(environment, TOKEN_VARIABLE):
         return token
     if not (user := environment.get(USER_VARIABLE, "").strip("\r\n")):
         return None
     if password := secret_of(environment, PASSWORD_VARIABLE):
-        return Password(user, password)
+        return _with_source(Password(user, password), environment, PASSWORD_VARIABLE)
     user, colon, password = user.partition(":")
     if not colon:
         raise InvalidRequest(
@@ -203,7 +228,8 @@ def token_of(environment: Mapping[str, str], variable: str) -> Token | None:
         return None
     if environment.get(variable, "").strip():
         return Token(token)
-    return Token(partial(read_secret, environment[f"{variable}_FILE"].strip()))
+    path = os.path.abspath(environment[f"{variable}_FILE"].strip())
+    return _with_source(Token(partial(read_secret, path)), environment, variable)
 
 
 def secret_of(environment: Mapping[str, str], variable: str) -> str:

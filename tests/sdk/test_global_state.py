@@ -3,15 +3,20 @@
 import asyncio
 import contextlib
 import random
+import signal
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest.mock import AsyncMock, patch
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
 from coordinator_sdk import Client, reaching
 from coordinator_sdk._base.work import call_in_thread
-from coordinator_sdk.errors import ConnectFailed
+from coordinator_sdk.errors import ClientError, ConnectFailed
+from coordinator_sdk.limits import _batches
+from coordinator_sdk.protocol.cluster import ClusterMembers
+from coordinator_sdk.web._stop_signal import HeldSignal, noticing_stop
 from tests.simulation.clock import VirtualLoop
 
 pytestmark = pytest.mark.process
@@ -82,3 +87,65 @@ async def test_a_worker_keeps_its_thread_until_a_call_fails():
     assert threads[0] is threads[1] is not threads[2] is threads[3]
     threads[0].join(30)
     assert not threads[0].is_alive()
+
+
+@pytest.mark.parametrize("step", ["take", "receive", "tick"])
+async def test_a_crash_of_a_callback_reaches_the_caller(server, step):
+    """Sending, receiving and the timer report their crashes, and the client then recovers."""
+    crash = ZeroDivisionError()
+    async with Client(server.url) as client:
+        with patch.object(type(client._link.conversation), step, side_effect=crash):
+            answer = client._link.call(ClusterMembers())
+            client._link.run_due()
+            with pytest.raises(ClientError) as raised:
+                await answer
+        assert raised.value.__cause__ is crash
+        await client.kv.put("a", "1")
+
+
+async def test_a_crash_while_authenticating_again_reaches_the_caller(server):
+    """Calls do not wait for a proof that will never be sent."""
+    async with Client(server.url) as client:
+        link = client._link
+        link.conversation.reauth.is_requested = True
+        with patch.object(link.credentials, "proof", side_effect=ZeroDivisionError):
+            link.run_due()
+            with pytest.raises(ClientError, match="ZeroDivisionError"):
+                await client.kv.get("a")
+
+
+async def test_the_default_socket_timeout_is_ignored(server):
+    """The client works under a timeout that no blocking call could meet."""
+    previous = socket.getdefaulttimeout()
+    socket.setdefaulttimeout(1e-6)
+    try:
+        async with Client(server.url) as client:
+            await client.kv.put("a", "1")
+    finally:
+        socket.setdefaulttimeout(previous)
+
+
+async def test_a_crash_while_fetching_units_reaches_the_waiter(server):
+    """A rate limit's waiters depend on a background task."""
+    async with Client(server.url) as client:
+        with patch.object(_batches, "LimitTake", side_effect=ZeroDivisionError):
+            with pytest.raises(ClientError, match="ZeroDivisionError"):
+                async with client.limits.rate("crashing", 1000, per=1):
+                    pass
+
+
+@pytest.mark.parametrize("catch", [HeldSignal, noticing_stop])
+def test_overlapping_applications_leave_signals_working(catch):
+    """The program's handler still runs if the first application to start is the first to stop."""
+
+    async def overlap():
+        with contextlib.ExitStack() as second, catch(Mock()):
+            second.enter_context(catch(Mock()))
+
+    handler = Mock()
+    with contextlib.ExitStack() as stack:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            stack.callback(signal.signal, number, signal.signal(number, handler))
+        asyncio.run(overlap())
+        signal.raise_signal(signal.SIGTERM)
+    handler.assert_called_once()

@@ -56,6 +56,7 @@ INTERFACE = [
     ),
     Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
+    Allowed("_connection", "_path _read_file", "A connection follows its credential's file."),
     Allowed("_base", "_factory", "A decorator creates a new grant for each call."),
     Allowed("testing", "_title _dependents _rotation", "Test tools inspect what a client holds."),
     Allowed(
@@ -68,7 +69,7 @@ INTERFACE = [
         SERVER,
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
         "config._document_type config._unknown_fields web._run_channel _explain _utf8_of "
-        "_refusal_reason _SDK_TICKET",
+        "_refusal_reason _SDK_TICKET _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),
 ]

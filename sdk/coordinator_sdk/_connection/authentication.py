@@ -44,6 +44,7 @@ class Authentication:
         conversation: The conversation.
         policy: Sets the backoff after a refusal.
         wake: Schedules the sending of queued calls.
+        on_crash: Receives an unexpected exception of a proof.
     """
 
     def __init__(
@@ -52,11 +53,13 @@ class Authentication:
         conversation: Conversation,
         policy: RetryPolicy,
         wake: Callable[[], None],
+        on_crash: Callable[[Exception], None],
     ) -> None:
         self._credentials = credentials
         self._conversation = conversation
         self._policy = policy
         self._wake = wake
+        self._on_crash = on_crash
         self._task: asyncio.Task[None] | None = None
         self._failure: CoordinatorError | None = None
         self._failures = 0
@@ -126,7 +129,8 @@ class Authentication:
         reauth = self._conversation.reauth
         if self._task is not None or not (reauth.is_requested or self._credentials.is_due(at)):
             return
-        if reauth.is_requested and self._failure is not None and at < self._retry_at:
+        is_backing_off = self._failure is not None and at < self._retry_at
+        if reauth.is_requested and is_backing_off and not self._credentials.has_file_changed():
             if isinstance(self._failure, Unauthenticated):
                 self._conversation.proved(self._failure)
             return
@@ -151,6 +155,8 @@ class Authentication:
                     break  # Otherwise the password was replaced meanwhile.
         except CoordinatorError as error:
             failure = error
+        except Exception as crash:
+            self._on_crash(crash)
         self._task = None
         if failure is not None:
             self._failures += 1

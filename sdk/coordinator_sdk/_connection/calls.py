@@ -5,12 +5,14 @@ Pure.
 
 from __future__ import annotations
 
+import logging
+
 # ruff: noqa: TC004 - a call is never encoded, so nothing evaluates its annotations
 from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
-from ..errors import CoordinatorError, NotApplied, PermissionDenied
+from ..errors import ClientError, CoordinatorError, NotApplied, PermissionDenied
 
 if TYPE_CHECKING:
     import asyncio
@@ -33,6 +35,8 @@ NO_RETRY = 2
 """The call fails. Keepalives, pings and greetings have this mode."""
 NOTICE = 3
 """The call expects no answer, and is dropped."""
+
+_log = logging.getLogger("coordinator_sdk")
 
 LEAVE_SECONDS = 5.0
 """How long leaving an ``async with`` block waits for the cluster's answer."""
@@ -217,3 +221,16 @@ def note_failure(future: asyncio.Future[Any]) -> None:
     """Retrieve a future's exception, so that asyncio does not log it as unhandled."""
     if not future.cancelled():
         future.exception()
+
+
+def crash_error(crash: BaseException) -> ClientError:
+    """Return the error for callers that depend on a task or callback that has crashed."""
+    error = ClientError(f"the client failed unexpectedly: {crash!r}")
+    error.__cause__ = crash
+    return error
+
+
+def log_crash(task: asyncio.Task[Any]) -> None:
+    """Log the crash of a task that nobody awaits; asyncio does so only once it is collected."""
+    if not task.cancelled() and (crash := task.exception()) is not None:
+        _log.error("the client's task %r has crashed", task.get_name(), exc_info=crash)

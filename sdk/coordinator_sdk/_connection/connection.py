@@ -7,13 +7,14 @@ futures in bulk; no call needs its own task or timer.
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..errors import ClientClosed, ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.cluster import ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from .authentication import Authentication
-from .calls import DISCARD, NO_RETRY, PendingCall, Sink, UncancellableSink, call_for
+from .calls import DISCARD, NO_RETRY, PendingCall, Sink, UncancellableSink, call_for, crash_error
 from .clock import now
 from .conversation import NEVER, Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
 __all__ = ["ClusterConnection", "now"]
 
 T = TypeVar("T")
+_log = logging.getLogger("coordinator_sdk")
 
 TICK_SECONDS = 0.25
 """The precision of timeouts; an idle client has no tick."""
@@ -87,7 +89,9 @@ class ClusterConnection(LoopBound):
         self.waits_for_cluster: bool = connect_timeout > 0
         self.tls_contexts = tls_contexts
         self.credentials = credentials
-        self._authentication = Authentication(credentials, self.conversation, policy, self.wake)
+        self._authentication = Authentication(
+            credentials, self.conversation, policy, self.wake, self._on_crash
+        )
         self.reporter = reporter
         self._outage = Outage(reporter)
         self.standby = Standby(self, self._rotation, spread)
@@ -220,8 +224,28 @@ class ClusterConnection(LoopBound):
             self._flushing = True
             self._loop.call_soon(self._flush)
 
+    def _on_crash(self, crash: Exception) -> None:
+        """Fail all calls with an unexpected exception, and start over on a new socket."""
+        _log.error("the client's connection has crashed", exc_info=crash)
+        error = crash_error(crash)
+        self._on_disconnect(error)
+        self._fail_callers(error)
+        self._check_within(POLL_SECONDS)  # Leases must still expire.
+
+    def _fail_callers(self, error: CoordinatorError) -> None:
+        self.conversation.fail_all(error)
+        if self._ready is not None and not self._ready.done():
+            self._ready.set_exception(error)
+            self._ready.exception()  # retrieved, so that asyncio does not log it if nobody waits
+
     def _flush(self) -> None:
         self._flushing = False
+        try:
+            self._send_queued()
+        except Exception as crash:
+            self._on_crash(crash)
+
+    def _send_queued(self) -> None:
         socket = self._socket
         conversation = self.conversation
         self._check_within(TICK_SECONDS)
@@ -243,6 +267,15 @@ class ClusterConnection(LoopBound):
                 self.wake()
 
     def _on_message(self, data: memoryview | bytes) -> None:
+        try:
+            self._receive(data)
+        except ConnectionLost:
+            raise
+        except Exception as crash:
+            self._on_crash(crash)
+            raise ConnectionLost("the client could not process a message") from crash
+
+    def _receive(self, data: memoryview | bytes) -> None:
         at = now()
         self.heartbeat.heard(at)
         try:
@@ -330,7 +363,12 @@ class ClusterConnection(LoopBound):
     def run_due(self) -> None:
         """Run the retries, timeouts and heartbeat that are due, and set the timer for the next."""
         self._cancel_timer()
-        at = now()
+        try:
+            self._run_due(now())
+        except Exception as crash:
+            self._on_crash(crash)
+
+    def _run_due(self, at: float) -> None:
         conversation = self.conversation
         if conversation.busy():
             conversation.tick(at)
@@ -506,19 +544,24 @@ class ClusterConnection(LoopBound):
 
     async def on_refused(self, error: CoordinatorError) -> None:
         """Fail all calls, because the cluster has refused this client or connecting has crashed."""
-        self.conversation.fail_all(error)
-        if self._ready is not None and not self._ready.done():
-            self._ready.set_exception(error)
-            self._ready.exception()  # retrieved, so that asyncio does not log it if nobody waits
+        self._fail_callers(error)
         if isinstance(error, Unauthenticated):
-            # Wait for the next call, so that an idle client does not retry a refused credential.
+            # Wait for a call or a new secret, so that an idle client does not retry a refused one.
             self._demand = self.own_loop.create_future()
-            await self._demand
+            interval = POLL_SECONDS if self.credentials.has_file else None
+            while not (self._demand.done() or self.credentials.has_file_changed()):
+                await asyncio.wait([self._demand], timeout=interval)
             self._demand = None
 
     def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
         """Start using the socket of a successful attempt."""
         self._socket = socket
+        try:
+            self._resume(result)
+        except Exception as crash:
+            self._on_crash(crash)
+
+    def _resume(self, result: HelloResult) -> None:
         at = now()
         if result.leaderless_ms:
             self._leader_search.begin(result.leaderless_ms, at)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from ..errors import CoordinatorError, Exhausted, NoLeader, PermissionDenied, Unauthenticated
+from .calls import log_crash
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -94,6 +95,7 @@ class LeaderSearch:
         if self._task is None:
             search = self._search(max(0.0, ELECTION_SECONDS - leaderless_ms / 1000))
             self._task = asyncio.get_running_loop().create_task(search, name="find-leader")
+            self._task.add_done_callback(log_crash)
 
     def pause(self) -> None:
         """Stop searching: the connection is gone, and every endpoint will be tried anyway."""

@@ -20,6 +20,7 @@ from ..protocol.auth import Reauthenticate
 from ..protocol.cluster import STANDBY, Hello, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from ..protocol.frames import Failure, Result
+from .calls import log_crash
 from .connect_timeouts import ATTEMPT_SECONDS_MAX
 from .tls import handshake_limit
 
@@ -165,6 +166,7 @@ class Standby:
         """Start maintaining the standby, because the client has connected."""
         self.pause()
         self._task = asyncio.create_task(self._maintain(greeting), name="coordinator-standby")
+        self._task.add_done_callback(log_crash)
 
     def pause(self) -> None:
         """Stop opening standbys; the present one stays, for the failover."""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 
 from .._base.arguments import Duration, key_range, to_bytes, to_seconds, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
+from .._connection.calls import crash_error, log_crash
 from .._connection.clock import now
 from .._parts.backoff import Backoff, doubling
 from .._threads import run_in_thread
@@ -342,6 +343,7 @@ class Cache(WarnsIfUnused):
                     self.age,
                 )
         self._task = asyncio.create_task(self._follow(), name="coordinator-cache")
+        self._task.add_done_callback(log_crash)
         return self
 
     async def _load_first(self, limit: float) -> None:
@@ -405,13 +407,19 @@ class Cache(WarnsIfUnused):
                 except CoordinatorError as error:
                     if not (error.retryable or isinstance(error, Compacted)):
                         self._warn_once(error)
+                except Exception as crash:
+                    self._warn_once(crash_error(crash))
+                    self._fail_waiters(crash_error(crash))
                 self._is_confirmed = False
                 await backoff.sleep()
         finally:
             self._is_confirmed = False
-            for waiter in self._waiters:
-                if not waiter.future.done():
-                    waiter.future.set_exception(ClientClosed("the local copy was closed"))
+            self._fail_waiters(ClientClosed("the local copy was closed"))
+
+    def _fail_waiters(self, error: CoordinatorError) -> None:
+        for waiter in self._waiters:
+            if not waiter.future.done():
+                waiter.future.set_exception(error)
 
     def _warn_once(self, error: CoordinatorError) -> None:
         """Log why the copy is no longer confirmed, once per outage."""
@@ -563,6 +571,7 @@ class Cache(WarnsIfUnused):
         if self._file is not None and self._store_task is None:
             if self._stored_revision != self.revision or now() - self._stored_at >= STORE_SECONDS:
                 self._store_task = asyncio.create_task(self._store())
+                self._store_task.add_done_callback(log_crash)
 
     def _wake_waiters(self) -> None:
         for waiter in self._waiters:

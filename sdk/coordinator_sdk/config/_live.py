@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypeVar
 
 from .._base.work import call_function
+from .._connection.calls import log_crash
 from .._connection.process import PROCESS
 from ..cache import Cache
 from ..errors import CoordinatorError, NotFound, UnreadableConfig
@@ -183,6 +184,7 @@ class LiveConfig(Generic[T]):
             # A forked child may already have used its parent's value.
             seen = self._change_count if inherited in (None, self._document) else 0
             self._callback_task = asyncio.create_task(self._run_callback(on_change, seen))
+            self._callback_task.add_done_callback(log_crash)
         return self
 
     async def _fall_back(self, *, defaults: bool) -> None:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from .._base.arguments import to_seconds
 from .._base.unused_warnings import WarnsIfUnused
 from .._base.work import check_handler, check_workers, error_text
-from .._connection.calls import LEAVE_SECONDS, note_failure
+from .._connection.calls import LEAVE_SECONDS, crash_error, note_failure
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
@@ -493,6 +493,9 @@ class Consumer(WarnsIfUnused):
                     self._fail_readers(error)
                     break
                 await backoff.sleep()
+            except Exception as crash:
+                self._fail_readers(crash_error(crash))
+                break
         self._is_busy = False
         self._may_have_more = True
         self._advance()

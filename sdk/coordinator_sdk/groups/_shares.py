@@ -8,7 +8,7 @@ from heapq import heappush, heapreplace
 from typing import TYPE_CHECKING, Any, Self
 
 from .._base.unused_warnings import WarnsIfUnused
-from .._connection.calls import note_failure
+from .._connection.calls import crash_error, note_failure
 from .._grants.grants import may_ask_again
 from ..errors import CoordinatorError
 from ..locks import Lock
@@ -209,6 +209,8 @@ class _Holdings:
                 self._failure = error
             if self._parts.get(number) is part:
                 del self._parts[number]
+        except Exception as crash:
+            self._failure = crash_error(crash)
         finally:
             del self._tasks[part]
             self._on_change()

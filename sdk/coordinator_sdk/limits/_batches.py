@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
+from .._connection.calls import crash_error
 from .._connection.connection import now
 from .._grants.grants import FREE, HELD, Grant, may_ask_again
 from .._parts.timeouts import NO_TIMEOUT
@@ -372,6 +373,9 @@ class BatchPool:
                 except CoordinatorError as error:
                     self._requested_units = 0
                     await self._handle_refusal(error, batch.units)
+                except Exception as crash:
+                    self._requested_units = 0
+                    await self._handle_refusal(crash_error(crash), batch.units)
                 else:
                     self._requested_units = 0
                     self._begin(batch)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from .._base.arguments import to_str_dict, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
+from .._connection.calls import log_crash
 from .._connection.client_stream import ClientStream
 from .._connection.process import generator
 from .._parts.backoff import Backoff
@@ -384,6 +385,7 @@ class Registration(WarnsIfUnused):
     def _resend_soon(self) -> None:
         if self._resend_task is None or self._resend_task.done():
             self._resend_task = asyncio.create_task(self._resend(), name="report-status")
+            self._resend_task.add_done_callback(log_crash)
 
     async def _resend(self) -> None:
         backoff = Backoff(self._link.policy)
@@ -481,6 +483,7 @@ class Registration(WarnsIfUnused):
         self._reregister_task = self._link.loop.create_task(
             self._register_again(), name="register-again"
         )
+        self._reregister_task.add_done_callback(log_crash)
         return self._reregister_task
 
     async def _register_again(self) -> None:
@@ -632,6 +635,7 @@ class Registration(WarnsIfUnused):
         if instance is None:
             if self._removal_task is None or self._removal_task.done():
                 self._removal_task = self._link.loop.create_task(self._check_removal(session))
+                self._removal_task.add_done_callback(log_crash)
         elif instance.session not in self._sessions_tried:
             self._set_gone(REPLACED, "another process has registered the same id")
         elif revision >= self._sent_revision:

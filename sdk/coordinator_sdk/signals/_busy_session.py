@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from .._connection.calls import log_crash
 from ..errors import CoordinatorError, PermissionDenied
 from ..sessions import DEFAULT_TTL
 
@@ -75,6 +76,7 @@ class BusySession:
         is_opening = self._opening is not None and not self._opening.done()
         if not is_opening and (self._session is None or self._session.lost.is_set()):
             self._opening = link.loop.create_task(self._open(), name="open-session")
+            self._opening.add_done_callback(log_crash)
 
     async def _open(self) -> None:
         try:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from .._connection.calls import log_crash
 from .._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ..errors import CoordinatorError, TopicTruncated
 from ..protocol import topics
@@ -132,6 +133,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         if self._pruning or not self.list_topics or topics.RESUMING not in self.member_features():
             return
         self._pruning = asyncio.create_task(self._prune(self.list_topics, dict(self.positions)))
+        self._pruning.add_done_callback(log_crash)
 
     async def _prune(
         self, list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]], covered: dict[str, int]

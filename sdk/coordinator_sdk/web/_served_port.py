@@ -15,14 +15,17 @@ from msgspec.structs import replace
 
 from .._base.arguments import Duration, check_ttl
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
+from .._connection.calls import log_crash
 from .._parts.backoff import Backoff, doubling
 from ..errors import CoordinatorError, InvalidRequest, PermissionDenied
 from ..protocol.services import CRITICAL, DRAINING, PASSING, Instance, ServiceResult
+from ..reaching import connect
 from ..services._registration import LOST, REPLACED, Registration, register_request
 from ..sessions import DEFAULT_TTL
 from ._own_ports import is_under_test, listening_addresses
 
 if TYPE_CHECKING:
+    import socket
     from collections.abc import Iterable, Mapping, Sequence
 
     from .._base.health import Check
@@ -109,6 +112,7 @@ class SharedRegistration(Registration):
             self._reregister_task = self._link.loop.create_task(
                 self._register_again(), name="stand-in"
             )
+            self._reregister_task.add_done_callback(log_crash)
 
     def _warn_of_duplicate_id(self, instance: Instance) -> None:
         """Warn if another port has registered the same id: only one of them is listed."""
@@ -307,6 +311,7 @@ class ServedPort:
                 self._is_registering = False
                 await backoff.sleep()
         self._watch_task = asyncio.create_task(self._watch(self.registration), name="watch-port")
+        self._watch_task.add_done_callback(log_crash)
         _log.info("%s is registered", self)
 
     async def _find_address(self) -> None:
@@ -435,11 +440,15 @@ async def is_open(address: str, port: int) -> bool | None:
     """Whether a port accepts connections; None after a timeout, or without a free socket."""
     try:
         async with asyncio.timeout(CONNECT_SECONDS):
-            _, writer = await asyncio.open_connection(address, port)
+            with await connect(address, port) as connection:
+                # A socket may connect to itself on a closed local port.
+                return bool(connection.getsockname()[:2] != _peer_of(connection))
     except OSError as error:
         return None if isinstance(error, TimeoutError) or error.errno in _LOCAL_ERRORS else False
-    own, other = (writer.get_extra_info(end) for end in ("sockname", "peername"))
-    writer.close()
+
+
+def _peer_of(connection: socket.socket) -> object:
+    """Return the peer's address and port; None if it has already reset the connection."""
     with contextlib.suppress(OSError):
-        await writer.wait_closed()
-    return bool(own != other)  # A socket may connect to itself on a closed local port.
+        return connection.getpeername()[:2]
+    return None

@@ -42,6 +42,7 @@ class HeldSignal:
         self._loop = asyncio.get_running_loop()
         self._previous_handler: Any = None
         self._is_caught = False
+        self._has_exited = False
         self._wakeup_filter: _WakeupFilter | None = None
 
     def pass_on(self) -> None:
@@ -51,7 +52,12 @@ class HeldSignal:
         signal.raise_signal(signal.SIGTERM)
 
     def _on_sigterm(self, number: int, frame: FrameType | None) -> None:
-        if not self._is_caught:
+        if self._has_exited:  # An application that started later has restored this handler.
+            if callable(self._previous_handler):
+                self._previous_handler(number, frame)
+            elif signal.getsignal(number) == self._on_sigterm:
+                self.pass_on()
+        elif not self._is_caught:
             self._is_caught = True
             self._loop.call_soon_threadsafe(self._on_signal)
 
@@ -64,7 +70,6 @@ class HeldSignal:
             and signal.getsignal(signal.SIGTERM) == self._on_sigterm
         ):
             signal.signal(signal.SIGTERM, self._previous_handler)
-        self._previous_handler = None
 
     def __enter__(self) -> Self:
         if sys.platform == "win32" or threading.current_thread() is not threading.main_thread():
@@ -80,6 +85,7 @@ class HeldSignal:
 
     def __exit__(self, *exc: object) -> None:
         self._restore()
+        self._has_exited = True
 
 
 @contextlib.contextmanager
@@ -89,9 +95,11 @@ def noticing_stop(on_signal: Callable[[], object]) -> Iterator[None]:
     Servers only note a signal that arrives during startup, and act on it once startup has ended.
     """
     loop, previous = asyncio.get_running_loop(), dict[int, Any]()
+    is_active = True
 
     def handle(number: int, frame: FrameType | None) -> None:
-        loop.call_soon_threadsafe(on_signal)
+        if is_active:  # An application that started later may have restored this handler.
+            loop.call_soon_threadsafe(on_signal)
         previous[number](number, frame)
 
     if threading.current_thread() is threading.main_thread():
@@ -102,6 +110,7 @@ def noticing_stop(on_signal: Callable[[], object]) -> Iterator[None]:
     try:
         yield
     finally:
+        is_active = False
         for caught, handler in previous.items():
             if signal.getsignal(caught) is handle:
                 signal.signal(caught, handler)
