@@ -174,10 +174,10 @@ def program_hub() -> Hub | None:
 class Wakeup:
     """Acts as a held lock that the creating greenlet waits for, and that any thread releases."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, may_yield: bool = True) -> None:
         self._hub = current_hub()
         # Signal handlers and finalizers may run in the scheduler, which can only block.
-        self._can_yield = library().getcurrent() is not self._hub.greenlet
+        self._can_yield = may_yield and library().getcurrent() is not self._hub.greenlet
         self._lock = threading.Lock() if self._can_yield else native_lock()
         self._lock.acquire()
 

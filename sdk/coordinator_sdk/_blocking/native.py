@@ -34,9 +34,9 @@ class NativeThread:
         _log.addFilter(_log_in_program)
         self.ident = _green.start_native(self._run)
 
-    def join(self, timeout: float) -> None:
-        """Wait for the thread to end."""
-        wakeup = _green.Wakeup()
+    def join(self, timeout: float, *, may_yield: bool = True) -> None:
+        """Wait for the thread to end; other greenlets run meanwhile only if it ``may_yield``."""
+        wakeup = _green.Wakeup(may_yield=may_yield)
         self._joiners.append(wakeup)
         if not self._has_ended:
             wakeup.acquire(timeout=timeout)

@@ -19,6 +19,7 @@ from .._connection.process import PROCESS
 from .._workers import sigterm
 from ..errors import ClientClosed
 from .background import Background, ClientThread, closed_error
+from .native import NativeThread
 from .prefork import Takeover, is_multiprocessing_child
 from .unconnected import reminder
 
@@ -223,12 +224,16 @@ class Portal:
         self.is_closed = True
         reminder.forget(self)
 
-    def join(self, within: float) -> None:
+    def join(self, within: float, *, may_yield: bool = True) -> None:
         """Wait for the thread to end, unless that is impossible from here."""
         background = self._background
         if background is None or background.is_inherited or sys.is_finalizing():
             return
-        if _green.native_ident() != background.ident and background.thread.ident:
+        if _green.native_ident() == background.ident or not background.thread.ident:
+            return
+        if isinstance(background.thread, NativeThread):
+            background.thread.join(within, may_yield=may_yield)
+        else:
             background.thread.join(within)
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
@@ -279,7 +284,8 @@ def _close_all() -> None:
         portal.leave()
     deadline = time.monotonic() + EXIT_SECONDS
     for portal in portals:
-        portal.join(max(0.0, deadline - time.monotonic()))
+        # eventlet does not list its greenlets as threads, and none may run on without its lock.
+        portal.join(max(0.0, deadline - time.monotonic()), may_yield=False)
 
 
 atexit.register(_close_all)

@@ -87,8 +87,11 @@ def forget_reads() -> None:
 
 def has_given_up(taker: Taker) -> bool:
     """Return whether a task has failed or was cancelled, or a thread has ended."""
-    if isinstance(taker, threading.Thread):
-        return not taker.is_alive()
+    if not asyncio.isfuture(taker):  # The threads of eventlet have a class of their own.
+        try:
+            return not taker.is_alive()
+        except RuntimeError:  # Since Python 3.12, that of an ended greenlet raises.
+            return True
     # `exception()` would keep asyncio from logging a failure that the program never retrieves.
     return taker.cancelled() or getattr(taker, "_exception", None) is not None
 
@@ -99,7 +102,7 @@ def has_returned(taker: Taker, item: object) -> bool:
     A task has if the item is its result, or part of a collection that is. The result of a pool's
     thread is not known, so any item counts once the thread is idle.
     """
-    if isinstance(taker, threading.Thread):
+    if not asyncio.isfuture(taker):
         return _is_idle(taker)
     if not taker.done():
         return False

@@ -14,6 +14,7 @@ else:
 
 # ruff: noqa: E402 - these imports must follow the patching.
 import asyncio
+import atexit
 import logging
 import os
 import queue
@@ -77,7 +78,7 @@ def check_an_interrupted_wait_leaves_the_queue():
 
 def check_the_loop_runs_while_a_greenlet_computes():
     with client.cache(f"{NAME}/") as cache:
-        portal = client._portal
+        portal = vars(client)["_portal"]
         background = portal.background()
         put = portal.client.kv.put(f"{NAME}/key", "value")
         background.loop.call_soon_threadsafe(background.spawn, put)
@@ -130,8 +131,19 @@ def check_a_forked_child_waits_for_its_parent():
     assert os.waitpid(child, 0)[1] == 0
 
 
+def check_closing_returns_the_message_of_an_ended_greenlet():
+    topic = f"{NAME}-taken"
+    with client.topics.consume(topic, group=topic) as messages:
+        client.topics.publish(topic, "")
+        taken = result_of(green.spawn(next, messages))
+        messages.close(grace=0.01)
+    with client.topics.consume(topic, group=topic) as messages, next(messages) as again:
+        assert again.payload == taken.payload
+
+
 for name, check in list(globals().items()):
     if name.startswith("check_"):
         os.write(2, f"{name}\n".encode())
         check()
 client.services.register(NAME, port=8000, ttl=600)  # The test checks that the exit removes it.
+atexit.register(green.spawn, os._exit, 1)  # No greenlet may run while the exit releases locks.

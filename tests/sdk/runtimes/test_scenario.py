@@ -19,6 +19,11 @@ WAITERS = {
 """For each runtime, how many of its two visits run at once."""
 
 
+def wait_for_waiters(client, runtime, count):
+    """Wait until the callers of a runtime have joined the queue."""
+    block_until(runtime, lambda: client.locks.get("counter").waiting == count)
+
+
 def test_every_runtime_survives_a_restart_and_exits_cleanly(secured, start):
     """Queued callers, registrations and subscriptions outlast the member's restart."""
     server, _ = secured
@@ -31,7 +36,7 @@ def test_every_runtime_survives_a_restart_and_exits_cleanly(secured, start):
             for runtime, waiters in WAITERS.items():
                 programs[runtime] = start("scenario", runtime)
                 waiting += waiters
-                block_until(runtime, lambda n=waiting: client.locks.get("counter").waiting == n)
+                wait_for_waiters(client, runtime, waiting)
             server.stop()
             server.start()
             assert len(client.services.discover("visitors")) == waiting
