@@ -21,6 +21,19 @@ if TYPE_CHECKING:
     from .testing._embedded import EmbeddedCluster, EmbeddedCoordinator
     from .testing._holdings import Holdings
 
+__all__ = [
+    "MAY_HOLD",
+    "coordinator_client",
+    "coordinator_cluster",
+    "coordinator_options",
+    "coordinator_server",
+    "coordinator_sync_client",
+    "pytest_addoption",
+    "pytest_configure",
+    "pytest_load_initial_conftests",
+    "pytest_runtest_call",
+]
+
 MAY_HOLD = "coordinator_may_hold"
 _HOLDINGS: pytest.StashKey[Holdings] = pytest.StashKey()
 _HAS_FAILED: pytest.StashKey[bool] = pytest.StashKey()
