@@ -23,7 +23,8 @@ PROGRAM = [without_await.SOURCE, without_await.SOURCE.with_name("besides.py")]
 MODULES = [
     importlib.import_module(module.name)
     for module in pkgutil.walk_packages(coordinator_sdk.__path__, "coordinator_sdk.")
-    if not re.search(r"\._|\.protocol|\.sync$", module.name)
+    # Only pytest calls the hooks and fixtures of its plugin.
+    if not re.search(r"\._|\.protocol|\.sync$|\.pytest_plugin$", module.name)
 ]
 PUBLIC = {
     name: getattr(module, name)
