@@ -176,6 +176,8 @@ class Grant(Held, WarnsIfUnused):
     _time_limit: float | None = None
     _is_in_block = False
     """Whether a ``with`` has acquired it and has not ended; a loss does not end it."""
+    _limited_holder: object = None
+    """The caller that acquired it with a time limit, until it is released, even if too late."""
 
     def __init__(
         self,
@@ -282,6 +284,7 @@ class Grant(Held, WarnsIfUnused):
             self._state = HELD
             if self._time_limit is not None:
                 self._set_countdown(self._time_limit)
+                self._limited_holder = caller or asyncio.current_task()
             if self._health is not None:
                 self._health.start(self._on_health_change)
         except TimeoutError:
@@ -351,13 +354,24 @@ class Grant(Held, WarnsIfUnused):
                 "object per task",
                 name=self.name,
             )
-        if self._time_limit is not None and self._is_in_block and self.lost.is_set():
-            # The stuck block would write with the new holder's token, and release its grant.
+        if self._limited_holder is not None and self._is_used_by_lost_holder(caller):
+            # The stuck holder would write with the new holder's token, and release its grant.
             raise WouldDeadlock(
-                f"{self._full_name} was lost by a `with` block that still uses this object: create "
+                f"{self._full_name} was lost by a holder that has not released this object: create "
                 "one object per task",
                 name=self.name,
             )
+
+    def _is_used_by_lost_holder(self, caller: object) -> bool:
+        """Return whether a holder that lost the grant may use this object beside the caller."""
+        holder = self._limited_holder
+        if not self.lost.is_set():
+            return False
+        if self._is_in_block:
+            return True
+        if isinstance(holder, asyncio.Task) and holder.done():
+            return False
+        return holder != (caller or asyncio.current_task())
 
     @property
     def _names(self) -> tuple[str, ...]:
@@ -576,6 +590,8 @@ class Grant(Held, WarnsIfUnused):
     async def _release(self, *, wait: bool = True) -> bool:
         """Release the grant; return False if a confirmation was awaited and did not come."""
         self._creation_site = None
+        if not self._is_in_block:
+            self._limited_holder = None
         if self._countdown is not None:
             self._countdown.expire_if_due()
         session = self._session
@@ -650,6 +666,7 @@ class Grant(Held, WarnsIfUnused):
             LockLost: It had already been lost; likewise `LeadershipLost`.
         """
         self._is_in_block = False
+        self._limited_holder = None
         self._unregister_caller()
         if self._token:
             await self._release()
@@ -665,6 +682,7 @@ class Grant(Held, WarnsIfUnused):
         body, self._body = self._body, None
         is_by_loss = body is not None and body.end()
         self._is_in_block = False
+        self._limited_holder = None
         self._unregister_caller()
         if self.lost.is_set():
             if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):

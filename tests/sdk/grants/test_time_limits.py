@@ -9,6 +9,7 @@ import contextlib
 import gc
 import math
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -191,3 +192,22 @@ async def test_only_a_limit_costs_calls(client: Client, limit: int | None, expec
         async with client.locks.lock("l", time_limit=limit):
             pass
     assert calls.count("Grant._set_countdown") == expected
+
+
+@pytest.mark.medium
+async def test_another_thread_cannot_reuse_the_object_of_a_stuck_holder(url: str) -> None:
+    """The stuck holder would otherwise write with its successor's token, and release its lock."""
+
+    def work() -> None:
+        with sync.Client(url) as client, ThreadPoolExecutor(1) as other:
+            for make, _ in forms(client.locks):
+                lock = make(time_limit=SHORT)
+                for _ in range(2):  # The holder itself may acquire it again.
+                    lock.acquire().lost.wait()
+                with pytest.raises(WouldDeadlock):
+                    other.submit(lock.try_acquire).result()
+                with pytest.raises(LockLost):
+                    lock.release()
+                other.submit(lock.acquire).result().lost.wait()
+
+    await asyncio.to_thread(work)
