@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .._version import __version__
-from ..errors import ConnectionLost, CoordinatorError, Unauthenticated
+from ..errors import ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.auth import Login
 from ..protocol.codec import MSGPACK
 from .calls import NO_RETRY, PendingCall, note_failure
@@ -66,6 +66,7 @@ class Authentication:
         self._retry_at = 0.0
         conversation.reauth.is_wanted = credentials.is_wanted
         conversation.reauth.advised = credentials.advised
+        conversation.reauth.rotation_pause = credentials.rotation_pause
 
     async def introduce(
         self, socket: WebSocket, proof: Proof | None, timeouts: ConnectTimeouts
@@ -168,7 +169,15 @@ class Authentication:
                 self._conversation.proved(failure)
             else:  # The failure may be temporary, so the held calls keep waiting.
                 self._conversation.reauth.is_requested = bool(self._conversation.reauth.calls)
+        if isinstance(failure, ConnectFailed):
+            self._end_denied_streams()
         self._wake()
+
+    def _end_denied_streams(self) -> None:
+        """End the streams of a revoked token, because the token function offers no other."""
+        for call in self._conversation.reauth.calls:
+            if call.denial is not None:
+                self._conversation.refuse(call.id, call.denial)
 
     def stop(self) -> None:
         """Cancel a proof in progress."""

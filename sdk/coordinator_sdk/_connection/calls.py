@@ -102,6 +102,11 @@ class PendingCall(Struct, eq=False):
         if not self.sink.done():
             self.sink.set_exception(error)
 
+    @property
+    def denial(self) -> CoordinatorError | None:
+        """The error to report if the call reopens a stream, and no valid secret can be found."""
+        return None if self.stream is None else self.stream._denial
+
     def should_retry(self, error: CoordinatorError) -> bool:
         """Whether a refusal is retryable; marks the call in doubt if it may have been applied."""
         if not (error.retryable or error.details.get("ask_again")):
@@ -123,6 +128,7 @@ class PendingReauth:
         is_requested: Whether a new proof should be sent.
         is_wanted: Returns whether a new proof could fix a refusal.
         advised: Returns a refusal with advice on how to fix it.
+        rotation_pause: Returns the pause before a denied stream is reopened; None to end it.
     """
 
     def __init__(self) -> None:
@@ -130,6 +136,7 @@ class PendingReauth:
         self.is_requested: bool = False
         self.is_wanted: Callable[[CoordinatorError], bool] = lambda error: False
         self.advised: Callable[[CoordinatorError], CoordinatorError] = lambda error: error
+        self.rotation_pause: Callable[[CoordinatorError], float | None] = lambda error: None
 
     def wants(self, error: CoordinatorError) -> bool:
         """Whether a new proof could fix a refusal; if so, request one."""

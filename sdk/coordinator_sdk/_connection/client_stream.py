@@ -45,12 +45,14 @@ class ClientStream(Generic[T]):
         read: Decodes an item once for all streams that receive it; None to use `deliver`.
         ends_itself: Whether the server ends it by itself, so that closing sends no `Cancel`.
         _is_resumable: Whether it misses nothing when it is reopened on another connection.
+        _denial: The error with which a revocation interrupted it, until it is open again.
     """
 
     mode = READ
     credit = CREDIT_ITEMS
     ends_itself = False
     _is_resumable = True
+    _denial: CoordinatorError | None = None
     read: Callable[[Raw], Any] | None = None
 
     def __init__(self) -> None:

@@ -250,6 +250,7 @@ class Conversation:
     def _stream_answered(self, stream: ClientStream[Any], item: Result, value: Any) -> None:
         if not stream.done():
             stream.attempts = 0
+            stream._denial = None
             stream.answered(item.revision, value)
         if stream.done():
             self._streams.pop(item.id, None)
@@ -327,6 +328,10 @@ class Conversation:
             stream.attempts += 1
             pause = self._policy.pause(stream.attempts, self._random)
             self._delayed.append((now + pause, self._opening(stream, NEVER)))
+        elif stream._denial is None and (wait := self.reauth.rotation_pause(error)) is not None:
+            stream._denial = error
+            stream.resumes += 1
+            self._delayed.append((now + wait, self._opening(stream, NEVER)))
         else:
             stream.set_exception(error)
 
@@ -471,7 +476,7 @@ class Conversation:
         unsent: list[PendingCall] = []
         for call in self.reauth.take():
             if error is not None:
-                self.refuse(call.id, error)
+                self.refuse(call.id, call.denial or error)
             elif call.mode == CHANGE and not call.in_doubt and self._calls.get(call.id) is call:
                 # The cluster may have stored the refusal as the outcome of its id.
                 self._settle_forgotten(call, unsent)

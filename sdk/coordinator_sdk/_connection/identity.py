@@ -19,7 +19,14 @@ from ..errors import (
     PermissionDenied,
     Unauthenticated,
 )
-from ..protocol.auth import AUTH_NOT_ENABLED, Identity, Login, LoginResult, Reauthenticate
+from ..protocol.auth import (
+    AUTH_NOT_ENABLED,
+    PERMISSION_DENIED,
+    Identity,
+    Login,
+    LoginResult,
+    Reauthenticate,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,6 +41,8 @@ RECHECK_SECONDS_MIN, RECHECK_SECONDS_MAX = 0.25, 60.0
 """Bounds on the pause before a token function that returned the old token is called again."""
 GRACE_SECONDS = 3.0
 """How long a member keeps the streams of a connection whose token has expired."""
+PASSWORD_FILE_SECONDS = 2.0
+"""How long streams wait for a password file, which is updated after the password has changed."""
 
 _ADVICE: dict[type[Any], str] = {
     type(None): "authentication is enabled: pass auth=Password(...), Token(...) or ApiKey(...)",
@@ -229,9 +238,24 @@ class CredentialProvider:
 
     @property
     def _is_renewable(self) -> bool:
+        return isinstance(self._auth, Password) or self._is_rotatable
+
+    @property
+    def _is_rotatable(self) -> bool:
         auth = self._auth
-        has_function = isinstance(auth, Token) and callable(auth.token)
-        return isinstance(auth, Password) or has_function or self.has_file
+        return self.has_file or (isinstance(auth, Token) and callable(auth.token))
+
+    def rotation_pause(self, error: CoordinatorError) -> float | None:
+        """Return the pause before a stream is reopened; None if no new secret can fix its error.
+
+        A member ends the streams of a revoked secret with a denial that names no permission. It
+        refuses their reopening as `Unauthenticated`, which makes the client send a new proof.
+        """
+        is_revoked = isinstance(error, PermissionDenied) and error.message == PERMISSION_DENIED
+        if not (is_revoked and self._is_rotatable):
+            return None
+        may_lag = isinstance(self._auth, Password) and not self.has_file_changed()
+        return PASSWORD_FILE_SECONDS if may_lag else 0.0
 
     @property
     def token(self) -> str:
@@ -247,6 +271,9 @@ class CredentialProvider:
         if not isinstance(error, Unauthenticated) or "reply" in error.details:  # or has it already
             return error
         advice = _ADVICE[type(self._auth)]
+        if (given := self._credential.given) is not None and given._path:
+            secret = "the user, and the password" if isinstance(given, Password) else "the secret"
+            advice = f"check {secret} in the file {given._path!r}"
         if isinstance(self._auth, Password) and self._auth.password.endswith(("\n", "\r")):
             advice += ", which ends with a newline"
         return Unauthenticated(
