@@ -120,8 +120,12 @@ class _Acquirable(Grant):
             ConnectionLost: The cluster did not answer, so it is unknown whether it is free.
                 The error is also a `SessionLost`.
         """
+        return await self._try_acquire_for(None)
+
+    async def _try_acquire_for(self, caller: object) -> bool:
+        """Run `try_acquire` for a caller of the synchronous client; None for the current task."""
         try:
-            await self._acquire(0)
+            await self._acquire(0, caller)
         except AcquireTimeout as error:
             if self._is_unanswered:
                 raise self._unanswered_error() from error
@@ -162,10 +166,6 @@ class _Acquirable(Grant):
     def _objects_of_grant(self) -> Sequence[Grant]:
         """Return the objects that use the same grant, including this one."""
         return [self]
-
-    async def _try_acquire_for(self, caller: object) -> bool:
-        """Run `try_acquire` on behalf of a thread of the synchronous client."""
-        return await self.try_acquire()
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Decorate an asynchronous function so that each call acquires and releases it.
@@ -508,15 +508,6 @@ class ReentrantLock(Lock):
         if not self._reenter(caller):
             await super()._acquire(timeout, caller)
             self._register_caller(caller)
-
-    async def _try_acquire_for(self, caller: object) -> bool:
-        if self._reenter(caller):
-            return True
-        if not await self.try_acquire():
-            return False
-        self._unregister_caller()
-        self._register_caller(caller)
-        return True
 
     async def _release(self, *, wait: bool = True) -> bool:
         if self._exit_nested():

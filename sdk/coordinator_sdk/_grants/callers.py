@@ -111,6 +111,13 @@ def encloses(holder: object, caller: object) -> bool:
     return task is None or task.done()
 
 
+def has_ended(caller: object) -> bool:
+    """Return whether a caller is a task, or a call of a pool, that is known to have ended."""
+    if isinstance(caller, ThreadCaller):
+        return isinstance(caller.flow, weakref.ref) and caller.flow() is None
+    return isinstance(caller, asyncio.Task) and caller.done()
+
+
 def _pool_call() -> object:
     """Return the call that this thread is running for a pool; None if it is not a pool's."""
     frame: FrameType | None = sys._getframe(1)

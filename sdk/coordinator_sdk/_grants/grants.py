@@ -37,7 +37,7 @@ from ..protocol.kv import Guard
 from ..protocol.locks import LockTicket
 from ..protocol.tickets import _SDK_TICKET, GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, Session, session_or_ttl
-from .callers import waits_for
+from .callers import has_ended, waits_for
 from .cancel_on_loss import Body
 from .time_limit import Countdown
 
@@ -369,7 +369,7 @@ class Grant(Held, WarnsIfUnused):
             return False
         if self._is_in_block:
             return True
-        if isinstance(holder, asyncio.Task) and holder.done():
+        if has_ended(holder):
             return False
         return holder != (caller or asyncio.current_task())
 

@@ -202,8 +202,9 @@ async def test_another_thread_cannot_reuse_the_object_of_a_stuck_holder(url: str
         with sync.Client(url) as client, ThreadPoolExecutor(1) as other:
             for make, _ in forms(client.locks):
                 lock = make(time_limit=SHORT)
-                for _ in range(2):  # The holder itself may acquire it again.
-                    lock.acquire().lost.wait()
+                lock.acquire().lost.wait()
+                assert lock.try_acquire(), "the holder itself may acquire it again"
+                lock.lost.wait()
                 with pytest.raises(WouldDeadlock):
                     other.submit(lock.try_acquire).result()
                 with pytest.raises(LockLost):
