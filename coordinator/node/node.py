@@ -379,6 +379,8 @@ class Node:
             return self.refusal
         if not self.is_disk_full or type(body) not in self.machine.consuming:
             return None
+        if type(body) in self.machine.settings:  # A shorter retention frees space.
+            return None
         if not self.replica.standing.is_leader or self.machine.requests.has(client, sequence):
             return None
         if self.cluster.has_successor:

@@ -1,6 +1,7 @@
 """How far the state may grow, in terms of the cluster's quota. Pure.
 
 * What creates lasting data is refused once the quota is used up.
+* If messages take most of the quota, other writes may still use a small part of the reserve.
 * What finishes accepted work, such as settling a message, may use a *reserve* above the quota.
   If the quota was lowered below the live records, the reserve lies above those.
 * The outcome of a job is never refused. A job starts only if there is room for it instead.
@@ -24,6 +25,8 @@ RESERVE_QUOTA_SHARE: Final = 2
 """The reserve is the quota divided by this."""
 RESERVE_BYTES_MIN: Final = 2 << 20
 """More than the one request by which a write may exceed the quota."""
+BESIDE_MESSAGES_RESERVE_SHARE: Final = 8
+"""Other writes may exceed a quota that messages have filled by the reserve divided by this."""
 SESSION_QUOTA_SHARE: Final = 4
 """The records of one user's sessions may use the quota divided by this."""
 SESSION_BYTES_MIN: Final = 256 << 10
@@ -32,6 +35,16 @@ SESSION_BYTES_MIN: Final = 256 << 10
 def reserve_bytes(quota_bytes: int) -> int:
     """Return the size of the reserve above a quota."""
     return max(quota_bytes // RESERVE_QUOTA_SHARE, RESERVE_BYTES_MIN)
+
+
+def has_room_beside_messages(quota_bytes: int, live_bytes: int, message_bytes: int) -> bool:
+    """Return whether writes other than publishing may go on although the quota is used up."""
+    if 2 * message_bytes <= quota_bytes:
+        return False
+    # Messages alone exceed the quota after a large last one, or after the quota was lowered.
+    excess_bytes = max(0, message_bytes - quota_bytes)
+    room_bytes = reserve_bytes(quota_bytes) // BESIDE_MESSAGES_RESERVE_SHARE
+    return live_bytes - excess_bytes < quota_bytes + room_bytes
 
 
 def session_bytes(quota_bytes: int, *, is_root: bool) -> int:

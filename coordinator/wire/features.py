@@ -15,6 +15,8 @@ LIVE_QUOTA = 6  # History at the quota is compacted, instead of refusing writes.
 SKIPPED_RECORDS = 6  # A failed command names the faulty record, which its retry can skip.
 TXN_SCAN_LIMIT = 6  # The number of keys that a transaction scans is limited.
 QUOTA_BY_EFFECT = 7  # At the quota, some consuming commands pass if they add nothing.
+ROOM_BESIDE_MESSAGES = 8  # Other writes may exceed a quota that messages have filled.
+SETTINGS_AT_QUOTA = 8  # No quota refuses a change of retention.
 
 # Retries.
 ANONYMOUS_RETRIES = 2  # A retry without a user gets "outcome unknown", not a refusal.

@@ -160,8 +160,9 @@ class MemberFindings:
             )
         if node.machine.is_full:
             size = f"{node.machine.quota_bytes / (1 << 20):,.0f} MiB"
+            rejected = "Writes" if node.machine.refuses_growth else "New messages"
             yield no_space(
-                f"The storage quota of {size} is used up. Writes are rejected",
+                f"The storage quota of {size} is used up. {rejected} are rejected",
                 f"Most space is taken by {describe_space(node.machine)}. Delete some of that data, "
                 "or raise --quota-backend-bytes. Writes then resume automatically.",
             )

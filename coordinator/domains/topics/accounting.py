@@ -17,7 +17,7 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.publishing import PlannedMessageCancel
-from coordinator_sdk.protocol.topics import TopicDelete
+from coordinator_sdk.protocol.topics import TopicCreate, TopicDelete
 
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
@@ -71,6 +71,8 @@ ACCOUNTING: Final = Accounting(
         "dead": objects(consumers.DEAD_USAGE_KIND, _dead_bytes),
         "kept": objects(consumers.DEAD_USAGE_KIND, _replayed_bytes),
     },
+    message_titles=("topics", "messages", "planned messages", consumers.DEAD_USAGE_KIND),
+    settings=(TopicCreate,),
     essential=(
         TopicDelete,
         PlannedMessageCancel,

@@ -44,18 +44,39 @@ def bounded(command: DomainCommand) -> Apply:
     return within_reserve(command.apply)
 
 
-def apply_without_growth(txn: EntryTxn, command: Any) -> Any:
-    """Apply a consuming command while the quota is used up, or the alarm NOSPACE is raised.
+def apply_at_quota(txn: EntryTxn, command: Any) -> Any:
+    """Apply a consuming command while records and history fill the quota, or an alarm is raised.
 
     Raises:
-        NoSpace: It adds bytes, or may do so.
+        NoSpace: It adds bytes for which there is no room, or may do so.
     """
     machine, kind = txn.machine, type(command)
-    if txn.format >= features.QUOTA_BY_EFFECT and kind in machine.may_add_nothing:
-        result = machine.applies[kind](txn, command)
-        if not txn.writes or (txn.keys.grown_bytes <= 0 and not machine.alarms):
-            return result
+    has_room = not machine.refuses_growth
+    if has_room and not machine.is_full:
+        return machine.applies[kind](txn, command)
+    may_add_nothing = txn.format >= features.QUOTA_BY_EFFECT and kind in machine.may_add_nothing
+    may_be_settings = txn.format >= features.SETTINGS_AT_QUOTA and kind in machine.settings
+    if not (has_room or may_add_nothing or may_be_settings):
+        raise growth.no_space()
+    result = machine.applies[kind](txn, command)
+    if not txn.writes or (txn.keys.grown_bytes <= 0 and not machine.alarms):
+        return result
+    if may_be_settings and changes_only_settings(txn):
+        return result
+    if has_room and _grown_titles(txn).isdisjoint(machine.usage.message_titles):
+        return result
     raise growth.no_space()
+
+
+def changes_only_settings(txn: EntryTxn) -> bool:
+    """Return whether one of the commands of `Accounting.settings` is exempt from all quotas."""
+    return txn.format >= features.SETTINGS_AT_QUOTA and not _grown_titles(txn)
+
+
+def _grown_titles(txn: EntryTxn) -> set[str]:
+    """Return the titles of the kinds of records to which an entry has added counted bytes."""
+    txn.ledger.follow(txn.keys.events)
+    return {owner.kind.title for owner, amount in txn.ledger.amounts.items() if amount.bytes > 0}
 
 
 def within_share(apply: Apply, weight: int = 1) -> Apply:

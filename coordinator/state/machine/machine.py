@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from coordinator.state import growth
 from coordinator.state.domain import Domain, Meta
 from coordinator.state.grants.contention import Contention
 from coordinator.state.keyspace.keyspace import Keyspace
@@ -105,6 +106,8 @@ class Machine:
         self.may_add_nothing: set[type[Any]] = set()
         self.essential = set(commands.ESSENTIAL)
         """The commands that no quota of a namespace or prefix refuses."""
+        self.settings: set[type[Any]] = set()
+        """The commands that no quota refuses unless they add counted bytes."""
         self.exempt: set[type[Any]] = set()
         """The commands whose changes count for no namespace or prefix."""
         self.domain_of: dict[type[Any], str] = {}
@@ -184,6 +187,7 @@ class Machine:
     def _add_domain(self, domain: Domain) -> None:
         self.rules |= domain.rules
         self.essential.update(domain.accounting.essential)
+        self.settings.update(domain.accounting.settings)
         self.exempt.update(domain.accounting.exempt)
         self.domain_of |= dict.fromkeys((*domain.commands, *domain.rules), domain.name)
         for kind, command in domain.commands.items():
@@ -217,7 +221,7 @@ class Machine:
 
     @property
     def refuses_growth(self) -> bool:
-        """Whether commands that use space are refused: the quota is used up, or NOSPACE is set."""
+        """Whether all commands that use space are refused, for the quota or the alarm NOSPACE."""
         alarms = self.alarms
         if (
             alarms
@@ -225,7 +229,11 @@ class Machine:
             and any(name == NOSPACE for _, name in alarms)
         ):
             return True
-        return self.is_full
+        if not self.is_full:
+            return False
+        return self.format < features.ROOM_BESIDE_MESSAGES or not growth.has_room_beside_messages(
+            self.quota_bytes, self.keyspace.live_bytes, self.usage.message_bytes
+        )
 
     def begin(self, index: int, term: int, conf_state: ConfState) -> None:
         """Initialize the machine of a new cluster at its first snapshot."""
@@ -319,13 +327,15 @@ class Machine:
             return self._apply_in_slices(entry, envelope, txn)
         is_at_quota = self.keyspace.bytes_used >= self.quota_bytes
         try:
-            if (is_at_quota or self.alarms) and kind in self.consuming and self.refuses_growth:
-                result = bounds.apply_without_growth(txn, body)
+            if (is_at_quota or self.alarms) and kind in self.consuming:
+                result = bounds.apply_at_quota(txn, body)
             else:
                 result = self.applies[kind](txn, body)
             if kind is Put:
                 if not self.usage.charge_put(txn.keys.events[0][1]):
                     txn.charge(may_refuse=True)
+            elif kind in self.settings:
+                txn.charge(may_refuse=not bounds.changes_only_settings(txn))
             elif kind not in self.exempt:
                 txn.charge(may_refuse=kind not in self.essential)
         except Exception as error:

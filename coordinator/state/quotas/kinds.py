@@ -71,8 +71,14 @@ class Accounting:
         essential: Its commands that no quota refuses. They must not add counted bytes or objects
             without asking `DomainTxn.quota_refusal`. That holds for timers and hooks too.
         exempt: Its commands that change only exempt records, so that nothing needs to be counted.
+        message_titles: The titles of the records that publishing creates. They cannot take the room
+            that `coordinator.state.growth.has_room_beside_messages` leaves to other writes.
+        settings: Its commands that no quota refuses unless they add counted bytes, such as a change
+            of retention. The overhead that they add to an object must be bounded.
     """
 
     kinds: Mapping[str, RecordKind | None] = field(default_factory=dict)
     essential: Collection[type[Any]] = ()
     exempt: Collection[type[Any]] = ()
+    message_titles: Collection[str] = ()
+    settings: Collection[type[Any]] = ()

@@ -40,12 +40,16 @@ class UsageTable:
         prefixes: The key prefixes that have a quota.
         bounds: For each space, the keys at which the quotas that apply may change.
         has_quotas: Whether any namespace or prefix has a quota.
+        message_titles: The titles of the records that publishing creates.
+        message_bytes: Their size in all namespaces, with their overhead.
     """
 
     def __init__(self, keyspace: Keyspace, domains: Mapping[str, Accounting]) -> None:
         self._keyspace = keyspace
         self.namespaces: dict[str, Account] = {}
         self.prefixes: dict[str, Account] = {}
+        self.message_titles = {title for each in domains.values() for title in each.message_titles}
+        self.message_bytes = 0
         self._record_owners = RecordOwners(domains)
         self._arrange(KeyOwners({}))
 
@@ -191,6 +195,8 @@ class UsageTable:
                 account = self._account(NAMESPACE, namespace)
                 account.add(amount)
                 account.of_kind(kind.title).add(amount)
+                if kind.title in self.message_titles:
+                    self.message_bytes += amount.bytes + amount.overhead_bytes
         for owner in ledger.amounts:
             self._forget_if_unused(owner.namespace)
 

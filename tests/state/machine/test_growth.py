@@ -24,8 +24,6 @@ from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
     ConsumerGroupSet,
     DeadLetterReplay,
-    GivenBack,
-    MessageSettle,
     MessageTake,
 )
 from coordinator_sdk.protocol.elections import ElectionCampaign, ElectionProclaim
@@ -41,19 +39,15 @@ from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.domains.fake_txn import FakeMachine
-from tests.state.permissions.people import ROOT, allow, both, guarded, who
+from tests.state.machine.small_quota import ANA, BOB, HOUR_MS, NS, QUOTA, Cluster
+from tests.state.permissions.people import ROOT, allow, both
 from tests.support.formats import new_machine
 from tests.support.requests import body_of
 from tests.support.stepped import SteppedMember
 
-NS = "default"
-QUOTA = 1 << 20
 SHARE = growth.session_bytes(QUOTA, is_root=False)
 CEILING = QUOTA + growth.reserve_bytes(QUOTA)
 TEXT = "t" * 4000
-HOUR_MS = 3_600_000
-ANA, BOB = 1, 2
-"""The sessions of the two users."""
 
 MACHINE = new_machine()
 DECLARED = {kind: command for domain in DOMAINS for kind, command in domain.commands.items()}
@@ -86,47 +80,6 @@ BOUNDED_OTHERWISE = {
 def tag_of(kind: Any) -> str:
     """Return the name of a command."""
     return str(kind.__struct_config__.tag)
-
-
-class Cluster:
-    """A member with a small quota, and two users who may do everything but are not root."""
-
-    def __init__(self) -> None:
-        self.member = member = guarded()
-        self.set_quota(QUOTA)
-        actions = sorted({f"{action.partition(':')[0]}:*" for action in auth.ACTIONS})
-        for user, session in (("ana", ANA), ("bob", BOB)):
-            allow(member, user, both(b"\0", b"\0"), *actions)
-            self.do(SessionOpen(HOUR_MS, session), user)
-
-    def set_quota(self, size: int) -> None:
-        """Set the quota, as a member does."""
-        self.member.execute(QuotaSet(size))
-
-    def do(self, body: Any, user: str = "ana") -> Any:
-        """Apply a command as a user."""
-        return self.member.execute(body, **who(self.member, user))
-
-    @property
-    def size(self) -> int:
-        """The size of the live records."""
-        return self.member.machine.keyspace.live_bytes
-
-    def fill(self, size: int = QUOTA) -> None:
-        """Bring the live records to a size, with one key."""
-        self.do(Put(b"filler", b"f" * (size - self.size)), ROOT)
-
-    def group(self, name: str) -> records.ConsumerGroupRecord:
-        """Read a consumer group."""
-        stored = self.member.machine.keyspace.get(SYSTEM, records.key("group", NS, name))
-        assert stored is not None
-        return records.decode_group(stored.value)
-
-    def reject(self, name: str) -> None:
-        """Take the next message of a group, and make it a dead letter."""
-        token = self.do(MessageTake(NS, name, ANA, 1)).token
-        back = [GivenBack(0, "no", is_dead=True)]
-        self.do(MessageSettle(NS, name, ANA, token, back=back))
 
 
 @pytest.fixture
