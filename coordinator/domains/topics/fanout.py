@@ -21,9 +21,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from coordinator.domains.topics import model
+from coordinator.domains.topics.changed_topics import History, TopicSearch
 from coordinator.domains.topics.outstanding import Outstanding
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.domains.topics.replay import PublishedRecords, Replay
@@ -134,7 +136,10 @@ class LiveSubscription:
         self.id = id
         self.request = request
         self.peer = peer
-        self.replay = Replay(request, fanout.records().revision)
+        search = partial(
+            TopicSearch, fanout.records, fanout.history, request.namespace, request.pattern
+        )
+        self.replay = Replay(request, fanout.records().revision, search)
         self.is_closed = False
         self.budget: int | None = request.credit or None
         """Its remaining credit, in messages; None for any number."""
@@ -220,9 +225,8 @@ class LiveSubscription:
         """Count the messages still to be sent, or those of a topic; if live, only this turn's."""
         replay = self.replay
         if self.audience is None:
-            return outstanding.count(
-                topic or self.request.pattern, replay.revision, replay.positions
-            )
+            revision = max(replay.revision, replay.skipped_to)
+            return outstanding.count(topic or self.request.pattern, revision, replay.positions)
         pending = [m for m in self.audience.pending if m.revision > replay.revision]
         if topic:
             pending = [m for m in pending if m.topic == topic]
@@ -265,6 +269,7 @@ class Fanout:
         behind: The subscriptions that are not live, each with the Unix time in milliseconds since
             when; the earliest first.
         clock_ms: Returns the Unix time in milliseconds.
+        history: Returns the events of a revision that is still in memory.
     """
 
     def __init__(
@@ -274,6 +279,7 @@ class Fanout:
         call_soon: Callable[[Callable[[], None]], object],
         in_turn: Callable[[Callable[[], None]], object] | None = None,
         clock_ms: Callable[[], int] = lambda: 0,
+        history: History = lambda revision: None,
     ) -> None:
         self.namespace = namespace
         self.records = records
@@ -282,6 +288,7 @@ class Fanout:
         self.subscriptions: dict[LiveSubscription, None] = {}
         self.behind: dict[LiveSubscription, int] = {}
         self.clock_ms = clock_ms
+        self.history = history
         self._name_at = len(systemkey.pack(namespace, model.DOMAIN, "message")) + 1
         self._audiences: dict[_AudienceKey, _PatternAudience] = {}
         self._patterns: Patterns[_PatternAudience] = Patterns()

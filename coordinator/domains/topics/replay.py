@@ -1,13 +1,14 @@
 """Replays the stored messages that a subscription has not had yet, in revision order. Pure.
 
 A replay works in rounds. A round takes the published revision as its horizon, finds the position in
-each matching topic, and merges the topics' messages up to the horizon; later messages are left to
-the next round. If a round ends and its horizon is still the published revision, the subscription
-has caught up and can go live.
+each matching topic that has changed since the subscription was last complete, and merges those
+topics' messages up to the horizon; later messages are left to the next round. Rounds therefore
+shrink while writes continue, until one fits into a single step. Its horizon is then still the
+published revision, so the subscription has caught up and can go live.
 
-Nothing is read from history, so compaction does not matter. Messages that retention deleted first
-are reported as a gap, in the place where the last of them would have come. A client that resumes by
-revision has therefore been sent every gap up to that revision.
+No message is read from history, so compaction does not matter. Messages that retention deleted
+first are reported as a gap, in the place where the last of them would have come. A client that
+resumes by revision has therefore been sent every gap up to that revision.
 
 With a header filter, messages that don't match are read here and not sent. Now and then the client
 is sent its progress, so that a reconnect need not scan them again.
@@ -19,7 +20,7 @@ import heapq
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.model import TopicRecord
@@ -38,10 +39,20 @@ from coordinator_sdk.protocol.topics import (
     TopicSubscribe,
 )
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from coordinator.domains.topics.changed_topics import Names, TopicSearch
+
 READ_AHEAD = 256
 """Most messages that one topic's cursor reads ahead."""
 READ_AHEAD_TOTAL = 4096
 """Most messages that all cursors together read ahead, but each reads at least one."""
+FEW_TOPICS_MAX = 10
+"""Most topics that a round opens without first searching for those that have changed."""
+LAST_REPEATED_MAX = 50
+"""Most topics of a start with the last messages, above which their end is announced. A client that
+sends only some of its positions would otherwise get the rest again after a reconnect."""
 
 Item = TopicMessages | TopicGap
 
@@ -70,9 +81,13 @@ class Replay:
         ready_revision: The published revision when it began.
         positions: For each topic, the last sequence that was delivered or reported as gone.
         revision: Every message up to here has been delivered, if no round is under way.
+        skipped_to: Topics that have not changed after this revision may lack a position.
     """
 
-    def __init__(self, request: TopicSubscribe, revision: int) -> None:
+    def __init__(
+        self, request: TopicSubscribe, revision: int, search: Callable[[], TopicSearch]
+    ) -> None:
+        self._search = search
         self._namespace = request.namespace
         self._pattern = request.pattern
         self._start = REVISION if request.start == LATEST else request.start
@@ -104,9 +119,9 @@ class Replay:
         has_seen = bool(request.after or request.seen_revision)
         self.revision = revision if request.start == LATEST and not has_seen else 0
         self._horizon = 0
-        self._last_opened: str | None = None
-        """The last topic whose position this round has found; None between rounds."""
-        self._is_opening = False
+        self.skipped_to = 0
+        self._to_open: Names | None = None
+        """The topics whose position this round has yet to find; None between rounds."""
         self._heap: list[tuple[int, str, _Cursor]] = []
         """The cursors that have messages, by the revision of their gap or else their next one."""
         self._topic_count = 0
@@ -119,25 +134,21 @@ class Replay:
             positions: The last sequence of each topic that had messages meanwhile.
         """
         self.revision = max(revision, self.revision)
-        self.positions = self.positions_with(positions)
+        for topic, sequence in positions.items():
+            if sequence > self.positions.get(topic, 0):
+                self.positions[topic] = sequence
         self._close_round()
 
-    def positions_with(self, later: dict[str, int], limit: int | None = None) -> dict[str, int]:
+    def positions_with(self, later: dict[str, int], limit: int) -> dict[str, int]:
         """Return the positions merged with ``later`` ones, of at most ``limit`` topics."""
-        if limit is not None:
-            merged = dict(islice(self.positions.items(), limit))
-            more = islice((topic for topic in later if topic not in merged), limit - len(merged))
-            merged.update(dict.fromkeys(more, 0))
-            return {topic: max(at, later.get(topic, 0)) for topic, at in merged.items()}
-        merged = dict(self.positions)
-        for topic, sequence in later.items():
-            if sequence > merged.get(topic, 0):
-                merged[topic] = sequence
-        return merged
+        merged = dict(islice(self.positions.items(), limit))
+        more = islice((topic for topic in later if topic not in merged), limit - len(merged))
+        merged.update(dict.fromkeys(more, 0))
+        return {topic: max(at, later.get(topic, 0)) for topic, at in merged.items()}
 
     def is_current(self, records: PublishedRecords) -> bool:
         """Return whether nothing is left to read."""
-        return self._last_opened is None and self.revision == records.revision
+        return self._to_open is None and self.revision == records.revision
 
     def read(
         self, records: PublishedRecords, count: int, size: int, credit: int | None = None
@@ -154,10 +165,6 @@ class Replay:
         Returns:
             Batches of messages and gaps, in order; possibly none although more will come.
         """
-        if self._last_opened is None:
-            self._horizon = records.revision
-            self._last_opened, self._is_opening = "", True
-            self._topic_count = records.count(*model.topics(self._namespace, self._pattern))
         items: list[Item] = []
         if not self._prepare(records, items):
             return items
@@ -182,7 +189,10 @@ class Replay:
             size -= len(message.payload)
         if batch:
             items.append(TopicMessages(batch, batch[-1].revision))
-        if self._filtered_out >= (selection.FILTER_SCAN_MAX if self._heap else 1):
+        ends_many_last = (
+            self._start == LAST and not self._heap and len(self.positions) > LAST_REPEATED_MAX
+        )
+        if ends_many_last or self._filtered_out >= (selection.FILTER_SCAN_MAX if self._heap else 1):
             self._filtered_out = 0
             items.append(TopicMessages([], self._heap[0][0] - 1 if self._heap else self._horizon))
         if not self._heap:
@@ -191,7 +201,7 @@ class Replay:
         return items
 
     def _close_round(self) -> None:
-        self._last_opened = None
+        self._to_open = None
         self._heap = []
         self._unchecked = {}
         self._may_have_filtered = bool(self._headers)
@@ -204,16 +214,29 @@ class Replay:
 
     def _prepare(self, records: PublishedRecords, items: list[Item]) -> bool:
         """Find the positions of some more topics; True once all have one."""
-        if self._is_opening:
-            assert self._last_opened is not None
+        if self._to_open is None:
+            self._to_open = self._begin_round(records)
+        for topic in self._to_open:
+            if topic is None:
+                return False
             # A topic created after the horizon is harmless: its messages wait for the next round.
-            topics, self._last_opened = model.next_topics(
-                records, self._namespace, self._pattern, self._last_opened
-            )
-            for topic, record in topics:
+            record = model.read_topic(records, self._namespace, topic)
+            if record is not None:
                 self._open_cursor(records, topic, record, items)
-            self._is_opening = bool(self._last_opened)
-        return not self._is_opening
+        self._topic_count = len(self._heap)
+        return True
+
+    def _begin_round(self, records: PublishedRecords) -> Names:
+        """Set the horizon, and return the topics that may have a message or a gap up to it."""
+        self._horizon = records.revision
+        if not model.is_wildcard(self._pattern):
+            return iter([self._pattern])
+        self._topic_count = records.count(*model.topics(self._namespace, self._pattern))
+        since = self.revision or (self._after if self._start == REVISION else 0)
+        if not since or self._topic_count <= FEW_TOPICS_MAX:
+            return self._search().every()
+        self.skipped_to = since
+        return self._search().changed(since, self._horizon, also=list(self._unchecked))
 
     def _open_cursor(
         self, records: PublishedRecords, topic: str, record: TopicRecord, items: list[Item]

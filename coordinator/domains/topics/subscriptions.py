@@ -62,6 +62,7 @@ class Feed:
             loop.call_soon,
             node.turns.soon,
             clock_ms=lambda: node.replica.wall_ms,
+            history=lambda revision: node.keyspace.log.events(revision),
         )
 
     def _view(self) -> NowView:

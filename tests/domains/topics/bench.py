@@ -11,6 +11,7 @@ from msgspec import Struct
 from coordinator.domains.topics import model
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
+from coordinator.state.keyspace.records import SYSTEM, Events
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
 from coordinator_sdk.protocol.kv import Event
 from coordinator_sdk.protocol.topics import (
@@ -70,8 +71,13 @@ class Bench:
         self.machine = FakeMachine(DOMAIN)
         self.due: list[Callable[[], None]] = []
         self.clock_ms = 0
+        self.history: dict[int, Events] = {}
         self.fanout = Fanout(
-            NS, lambda: self.machine, self.due.append, clock_ms=lambda: self.clock_ms
+            NS,
+            lambda: self.machine,
+            self.due.append,
+            clock_ms=lambda: self.clock_ms,
+            history=self.history.get,
         )
         self.range = model.every_message(NS)
         self.machine.watchers.append(self._on_revision)
@@ -79,6 +85,7 @@ class Bench:
         self.ids = 0
 
     def _on_revision(self, revision: int, events: list[Event]) -> None:
+        self.history[revision] = [(SYSTEM, event) for event in events]
         start, end = self.range
         inside = [event for event in events if start <= event.kv.key < end]
         if inside:
