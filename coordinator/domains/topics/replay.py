@@ -359,8 +359,21 @@ class Replay:
             items.append(TopicMessages(batch[:], batch[-1].revision))
             batch.clear()
         items.append(cursor.gap)
+        self.positions[cursor.topic] = cursor.gap.first_sequence - 1
         cursor.gap = None
-        heapq.heapreplace(self._heap, (cursor.buffer[0].mod_revision, cursor.topic, cursor))
+        heapq.heappop(self._heap)
+        if cursor.buffer:
+            heapq.heappush(self._heap, (cursor.buffer[0].mod_revision, cursor.topic, cursor))
+
+    def _check_end(self, records: PublishedRecords, cursor: _Cursor, revision: int) -> None:
+        """Queue a gap at ``revision`` if a cursor has ended because its messages were removed."""
+        record = model.read_topic(records, self._namespace, cursor.topic)
+        if record is None:
+            return
+        first, _ = model.bounds(records, self._namespace, cursor.topic, record)
+        if first > record.after(cursor.next - 1):
+            cursor.gap = TopicGap(cursor.topic, first, cursor.next - 1)
+            heapq.heappush(self._heap, (revision, cursor.topic, cursor))
 
     def _take(self, records: PublishedRecords, cursor: _Cursor) -> TopicMessage | None:
         """Pop the message with the lowest revision; return None if it is filtered out."""
@@ -374,6 +387,8 @@ class Replay:
             heapq.heappush(self._heap, entry)
         else:
             self._fill(records, cursor)
+            if not cursor.buffer and records.revision != self._horizon:
+                self._check_end(records, cursor, stored.mod_revision)
         if not selection.is_selected(stored, self._headers):
             return None
         return model.message_view(cursor.topic, stored)
