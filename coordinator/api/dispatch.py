@@ -25,6 +25,7 @@ from coordinator.api.listing import Lister
 from coordinator.api.login.authentication import address_of
 from coordinator.api.login.authorization import authorize, redact
 from coordinator.api.login.caller import Caller
+from coordinator.api.login.visitors import is_visitor, refuse_change
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.operation_times import OperationTimes
 from coordinator.api.reading import KeyRange, NowView, View, filled, fresh, past_view
@@ -223,27 +224,39 @@ class Dispatcher:
 
         def serve(connection: Connection, id: int, body: Any) -> None:
             count[0] += 1
+            if is_visitor(node, connection.caller):
+                # The caller may have got a permission that this member has yet to apply.
+                work = partial(start, connection, id, body, connection.sent_ms, was_visitor=True)
+                node.read(partial(_after_catching_up, connection, id, work))
+            else:
+                start(connection, id, body, connection.sent_ms)
+
+        def start(
+            connection: Connection, id: int, body: Any, sent_ms: int, *, was_visitor: bool = False
+        ) -> None:
             try:
                 if not connection.caller.actor and node.machine.auth.enabled:
                     raise Unauthenticated(USER_EMPTY)
                 if check is not None:
                     check(body)
+                if was_visitor and is_visitor(node, connection.caller):
+                    refuse_change(node, connection.caller, body)
                 if admit is not None:
                     admit(connection, id, body)
                 if fill_in is not None and (filling := fill_in(connection, body)) is not None:
-                    work = filled_in(connection, id, body, connection.sent_ms, filling)
+                    work = filled_in(connection, id, body, sent_ms, filling)
                     connection.spawn(id, work)
                     return
                 if prepare_secrets is not None:
-                    connection.spawn(id, prepared(connection, id, body, connection.sent_ms))
+                    connection.spawn(id, prepared(connection, id, body, sent_ms))
                     return
-                submit(connection, id, body, None, connection.sent_ms)
+                submit(connection, id, body, None, sent_ms)
             except NotApplied as error:
                 is_retry = id < connection.first_id
                 if not is_retry or prepare_secrets is not None or not was_decided(connection, id):
                     raise retry_error(connection, id, error) from error
                 # The first attempt was decided, so the state machine returns its outcome.
-                submit(connection, id, body, None, connection.sent_ms)
+                submit(connection, id, body, None, sent_ms)
 
         async def filled_in(
             connection: Connection, id: int, body: Any, sent_ms: int, filling: Awaitable[None]
@@ -309,6 +322,13 @@ def _check_size(body: Struct, most: int) -> int:
 
 
 # The callbacks below run inside the node's turn: whatever happens, they must not raise.
+
+
+def _after_catching_up(
+    connection: Connection, id: int, work: Callable[[], None], error: CoordinatorError | None
+) -> None:
+    """Start a change that has waited for a read, or refuse it if the read has failed."""
+    connection.after_read(id, work, None if error is None else retry_error(connection, id, error))
 
 
 def applied(connection: Connection, id: int, outcome: Outcome) -> None:

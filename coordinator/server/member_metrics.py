@@ -135,7 +135,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     gauge(
         "coordinator_http_streams",
         "Streams over plain HTTP.",
-        lambda: quotas.http_streams.total,
+        lambda: quotas.http_streams.total + quotas.visitor_http_streams.total,
     )
     counter(
         "coordinator_over_share_total",

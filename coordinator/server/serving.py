@@ -165,7 +165,7 @@ class Serving:
         Raises:
             Exhausted: The limit of HTTP streams is reached.
         """
-        quota_use = QuotaUse(self.quotas, self.quotas.http_streams, caller)
+        quota_use = QuotaUse(self.quotas, self.quotas.http_streams_of(caller), caller)
         quota_use.check(caller)
         quota_use.hold(1)
         self.http_streams[stream] = quota_use

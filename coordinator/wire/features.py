@@ -34,6 +34,7 @@ RELEASE_WITHOUT_PERMISSION = 6  # Giving up one's own grant or ticket needs no p
 ROLE_RULES = 6  # There are role rules, and scopes that name an issuer.
 SORTED_AUTH_HASH = 6  # Changes of users, roles and API keys are hashed in sorted order.
 USER_ISOLATION = 6  # Guards, leases and consumer groups reveal nothing to other users.
+TOPIC_READ_PERMISSION = 8  # Roles can have the permission ``topic:read``.
 
 # Services.
 INSTANCE_OWNERSHIP = 2  # A session must own its instance, and an operator's maintenance lasts.

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from .protocol.semaphores import SemaphoreInfo
     from .protocol.services import Instance
     from .protocol.signals import TopicAnswer, TopicSignal
-    from .protocol.topics import TopicInfo, TopicMessage
+    from .protocol.topics import TopicInfo, TopicMessage, user_topic
     from .schedules import ScheduledRun
     from .services import Registration, ServiceWatch
     from .sessions import Session
@@ -110,6 +110,7 @@ _MODULES = {
     "TopicMessage": ".protocol.topics",
     "TopicSignal": ".protocol.signals",
     "ops": ".ops",
+    "user_topic": ".protocol.topics",
 }
 """The module of each public name, imported on first use: a server, which needs only the errors and
 the protocol, does not load the client."""
@@ -235,4 +236,5 @@ __all__ = [
     "WouldDeadlock",
     "__version__",
     "ops",
+    "user_topic",
 ]

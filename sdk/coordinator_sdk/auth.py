@@ -293,7 +293,8 @@ class Auth(ClientPart):
             role: The role.
             action: Such as ``lock:acquire``, or ``lock:*`` for all actions with that prefix.
             namespace: The namespace; a trailing ``*`` matches any suffix.
-            name: The lock, service, topic or election; a trailing ``*`` matches any suffix.
+            name: The lock, service, topic or election; a trailing ``*`` matches any suffix. With
+                ``topic:read``, ``{user}`` stands for the caller; see `user_topic`.
 
         Raises:
             NotFound: There is no such role.

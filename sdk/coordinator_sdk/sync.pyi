@@ -80,6 +80,7 @@ from .protocol.sessions import SessionInfo
 from .protocol.signals import TopicAnswer, TopicSignal
 from .protocol.tickets import HandOverResult, WaitListResult
 from .protocol.topics import (
+    RetentionRule,
     SubscriptionInfo,
     TopicGap,
     TopicInfo,
@@ -3034,8 +3035,8 @@ class Topics:
     ) -> TopicResult:
         """Create a topic, or change its retention. The oldest messages are removed first.
 
-        An omitted limit keeps its value, or has the default in a new topic. None resets a limit to
-        its default, and 0 removes it.
+        An omitted limit keeps its value, or in a new topic has that of its rule or the default.
+        None resets a limit to its default, and 0 removes it.
 
         Args:
             topic: Name of the topic.
@@ -3045,6 +3046,8 @@ class Topics:
         """
     def delete(self, topic: str) -> TopicResult:
         """Delete a topic and its messages."""
+    def delete_rule(self, pattern: str) -> TopicResult:
+        """Delete the retention rule with this pattern. Its topics keep their limits."""
     def get(
         self,
         topic: str,
@@ -3294,6 +3297,8 @@ class Topics:
             OutcomeUnknown: A connection broke, or the server was lost; the request may have been
                 handled.
         """
+    def rules(self, *, revision: int = 0) -> builtins.list[RetentionRule]:
+        """List the retention rules in order of precedence, now or at a past ``revision``."""
     def serve(self, pattern: str, *, name: str = "", credit: int = 1024) -> Questions:
         """Answer the requests of topics, sharing them with the topics' other servers.
 
@@ -3310,6 +3315,27 @@ class Topics:
 
         Returns:
             An iterator of requests; `Questions.handle` calls a function for each.
+        """
+    def set_rule(
+        self,
+        pattern: str,
+        *,
+        max_age: Duration | UnsetType | None = UNSET,
+        max_messages: int | UnsetType | None = UNSET,
+        max_bytes: int | UnsetType | None = UNSET,
+        max_idle: Duration | UnsetType | None = UNSET,
+    ) -> TopicResult:
+        """Create or change the retention rule for the topics that match a pattern.
+
+        An omitted limit is unchanged. None resets a limit to its default, and 0 removes it.
+
+        Args:
+            pattern: The topics, such as ``orders.>``. Only the most specific rule applies to each.
+            max_age: How long a new topic keeps a message; a day by default.
+            max_messages: Messages that a new topic keeps; 100,000 by default.
+            max_bytes: Bytes that a new topic keeps; 256 MiB by default.
+            max_idle: Delete a new or existing topic after this long without a publish, unless it
+                has its own ``max_age``, delayed messages, or messages that a group holds.
         """
     def signal(
         self, topic: str, payload: Bytes = b"", *, headers: Mapping[str, str] | None = None
@@ -4267,7 +4293,8 @@ class Auth:
             role: The role.
             action: Such as ``lock:acquire``, or ``lock:*`` for all actions with that prefix.
             namespace: The namespace; a trailing ``*`` matches any suffix.
-            name: The lock, service, topic or election; a trailing ``*`` matches any suffix.
+            name: The lock, service, topic or election; a trailing ``*`` matches any suffix. With
+                ``topic:read``, ``{user}`` stands for the caller; see `user_topic`.
 
         Raises:
             NotFound: There is no such role.

@@ -4,13 +4,14 @@ Up to a cap all are admitted. Some slots above the cap are reserved for clients 
 while authentication is on, for root. A connection that gets one of root's slots may only log in as
 root; until it has, a newer connection may replace it.
 
+A visitor's connection does not count against its address, which may be a proxy that services use.
+
 A *standby*, which a client keeps idle for failover, has no slot. It only uses a file descriptor
 that no connection needs, and is closed as soon as one does.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -64,6 +65,7 @@ class ConnectionSlot:
         if caller.actor:
             self.pool.awaiting_root.pop(self, None)
         self.quota_use.move(caller)
+        self.pool.update_address(self)
 
     def check_reserved(self, caller: Caller) -> None:
         """Refuse everybody but root, if the slot is reserved for root.
@@ -128,7 +130,7 @@ class ConnectionSlots:
         self.refused = 0
         self._lingering = 0
         """Refused connections that stay open until the client has read the error."""
-        self._by_address: Counter[str] = Counter()
+        self._by_address: dict[str, set[ConnectionSlot]] = {}
         self._slots: set[ConnectionSlot] = set()
         self.awaiting_root: dict[ConnectionSlot, None] = {}
         """Reserved slots on which root has not logged in yet, the oldest first."""
@@ -144,7 +146,7 @@ class ConnectionSlots:
         """Assign a slot to a new connection; None if there is none left."""
         limits = self.limits
         is_local, address = is_this_machine(address), network_of(address)
-        count, of_address = len(self._slots), self._by_address[address]
+        count, of_address = len(self._slots), len(self._by_address.get(address, ()))
         if is_local:
             is_free = count < limits.connections + limits.connections_reserve
         else:
@@ -160,7 +162,7 @@ class ConnectionSlots:
         quota_use.hold(1)
         slot = ConnectionSlot(self, address, transport, quota_use)
         self._slots.add(slot)
-        self._by_address[address] += 1
+        self.update_address(slot)
         if not is_free:
             self.awaiting_root[slot] = None
         return slot
@@ -205,6 +207,14 @@ class ConnectionSlots:
             return
         self._slots.discard(slot)
         self.awaiting_root.pop(slot, None)
-        self._by_address[slot.address] -= 1
-        if not self._by_address[slot.address]:
+        self.update_address(slot)
+
+    def update_address(self, slot: ConnectionSlot) -> None:
+        """Count a slot against its address while it is open and not a visitor's."""
+        counted = self._by_address.setdefault(slot.address, set())
+        if slot in self._slots and not slot.quota_use.is_visitor:
+            counted.add(slot)
+        else:
+            counted.discard(slot)
+        if not counted:
             del self._by_address[slot.address]

@@ -2,18 +2,19 @@
 
 They are counted per actor: the user or, without a login, the client's address; an IPv6 /64 network
 counts as one address. Above the total limit there is a reserve for root and, while authentication
-is off, for clients on this machine.
+is off, for clients on this machine. Visitors together get only a share of each limit.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from coordinator.api.login.authentication import address_of
 from coordinator.api.login.credentials.limiter import network_of
 from coordinator.api.login.origin_check import is_this_machine
+from coordinator.api.login.visitors import is_visitor
 from coordinator.state.permissions.rights import roles_of
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.auth import ROOT
@@ -26,7 +27,10 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 Actor: TypeAlias = tuple[str, str]
-"""The kind of actor, ``user`` or ``address``, and its name."""
+"""The kind of actor, ``user``, ``visitor`` or ``address``, and its name."""
+VISITOR: Final = "visitor"
+VISITORS_PERCENT: Final = 75
+"""The share of each limit that visitors may use together."""
 
 
 @dataclass(eq=False)
@@ -41,6 +45,7 @@ class Quota:
         per_actor: How many one actor may have.
         flags: The options that change ``most`` and ``per_actor``; empty if none does.
         total: How many are in use.
+        of_visitors: How many of these are used by visitors.
         refused: How many requests for one more were refused.
     """
 
@@ -51,6 +56,7 @@ class Quota:
     per_actor: int
     flags: tuple[str, str] = ("", "")
     total: int = 0
+    of_visitors: int = 0
     refused: int = 0
 
     def __post_init__(self) -> None:
@@ -94,10 +100,24 @@ class Quota:
             message = f"{self.what}: the limit of {self.most} for all clients is reached"
             raise Exhausted(_with_flag_hint(message, all_flag), limit=self.field)
 
+    def check_visitors(self, more: int) -> None:
+        """Check that visitors together may have more.
+
+        Raises:
+            Exhausted: Their share is used up.
+        """
+        most = self.most * VISITORS_PERCENT // 100
+        if self.of_visitors + more > most:
+            self.refused += 1
+            message = f"{self.what}: users who have only topic:read may have {most} together"
+            raise Exhausted(_with_flag_hint(message, self.flags[0]), limit=f"visitor_{self.field}")
+
     def add(self, actor: Actor, amount: int) -> None:
         """Add to an actor's count; a negative amount releases."""
         left = self._counts.get(actor, 0) + amount
         self.total += amount
+        if actor[0] == VISITOR:
+            self.of_visitors += amount
         if left:
             self._counts[actor] = left
         else:
@@ -127,12 +147,23 @@ class QuotaUse:
         self._actor = quotas.actor(caller)
         self._count = 0
 
+    @property
+    def is_visitor(self) -> bool:
+        """Whether the use counts against the share of visitors."""
+        return self._actor[0] == VISITOR
+
+    def _next_actor(self, caller: Caller) -> Actor:
+        # A connection must not leave the visitors' share by letting its token expire.
+        return self._actor if self.is_visitor and not caller.actor else self._quotas.actor(caller)
+
     def check(self, caller: Caller) -> None:
         """Check that the connection may use one more.
 
         Raises:
             Exhausted: A limit is reached.
         """
+        if self.is_visitor:
+            self._quota.check_visitors(1)
         self._quota.check(self._actor, partial(self._quotas.is_privileged, caller))
 
     def check_move(self, caller: Caller) -> None:
@@ -141,14 +172,16 @@ class QuotaUse:
         Raises:
             Exhausted: That user would exceed a limit.
         """
-        actor = self._quotas.actor(caller)
+        actor = self._next_actor(caller)
         if actor != self._actor and self._count:
+            if actor[0] == VISITOR and not self.is_visitor:
+                self._quota.check_visitors(self._count)
             privileged = partial(self._quotas.is_privileged, caller)
             self._quota.check(actor, privileged, more=self._count, moved=self._count)
 
     def move(self, caller: Caller) -> None:
         """Transfer the current use to another caller."""
-        actor = self._quotas.actor(caller)
+        actor = self._next_actor(caller)
         if actor != self._actor:
             count = self._count
             self.hold(0)
@@ -168,6 +201,7 @@ class Quotas:
     Attributes:
         streams: Watches, subscriptions and the like, over any protocol.
         http_streams: Streams over plain HTTP, each of which occupies a connection.
+        visitor_http_streams: Those of visitors, who may have one on each of their connections.
         connections: Connections of each user. `coordinator.api.limits.connection_slots` limits
             all of them when they open, before their user is known.
         standbys: Idle connections that clients keep for failover.
@@ -189,6 +223,9 @@ class Quotas:
             limits.http_streams,
             limits.http_streams_reserve,
             limits.http_streams_per_user,
+        )
+        self.visitor_http_streams = Quota(
+            "http_streams", "streams over HTTP", limits.connections, 0, limits.http_streams_per_user
         )
         self.connections = Quota(
             "connections",
@@ -214,12 +251,18 @@ class Quotas:
     def refused(self) -> dict[str, int]:
         """Count the refusals of each quota, by its name."""
         quotas = (self.streams, self.http_streams, self.connections)
-        return {quota.field: quota.refused for quota in quotas}
+        refused = {quota.field: quota.refused for quota in quotas}
+        refused["http_streams"] += self.visitor_http_streams.refused
+        return refused
+
+    def http_streams_of(self, caller: Caller) -> Quota:
+        """Return the quota against which a caller's HTTP streams are counted."""
+        return self.visitor_http_streams if is_visitor(self._node, caller) else self.http_streams
 
     def actor(self, caller: Caller) -> Actor:
         """Return the actor against which a caller's connections and streams are counted."""
         if caller.actor:
-            return "user", caller.actor
+            return VISITOR if is_visitor(self._node, caller) else "user", caller.actor
         return "address", network_of(address_of(caller.origin))
 
     def is_privileged(self, caller: Caller) -> bool:

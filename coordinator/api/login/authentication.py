@@ -29,6 +29,7 @@ from coordinator.api.login.credentials.token_key import InvalidKey
 from coordinator.api.login.logout_expiry import LogoutExpiry
 from coordinator.api.login.origin_check import is_this_machine
 from coordinator.api.login.root_reset import RootReset
+from coordinator.api.login.visitors import is_visitor, read_only
 from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
 from coordinator.metrics import by_label
@@ -262,6 +263,7 @@ class Authenticator:
             origin: The client's ``host:port``.
 
         Raises:
+            PermissionDenied: The token is a visitor's, from an external issuer.
             CoordinatorError: The logout was not replicated, so other members may accept the token.
         """
         if not self._node.machine.auth.enabled:
@@ -276,13 +278,20 @@ class Authenticator:
                 proof = proof or self.credentials.revocable(token)
             if proof is None:
                 return
+            if self._is_external_visitor(proof):
+                raise read_only("log out an issuer's token; it stays valid until it expires")
             if not await self._replicate_logout(proof):
                 self._revoke_locally(proof)
         except CoordinatorError:
-            if proof is not None:
+            if proof is not None and not self._is_external_visitor(proof):
                 self._revoke_locally(proof)
             raise
         audit.info("logout user=%r origin=%s", proof.user, origin)
+
+    def _is_external_visitor(self, proof: Proof) -> bool:
+        """Such logouts would fill the shared table, and each makes members recheck all streams."""
+        caller = Caller(proof.user, scope=token_scope(proof.token, proof.issuer))
+        return bool(proof.issuer) and is_visitor(self._node, caller)
 
     @property
     def _replicates_logouts(self) -> bool:

@@ -30,7 +30,8 @@ NAMED = ("lock", "service", "topic", "election")
 GRANT_USAGE = "<role> <read|write|readwrite> <key> [range_end] | <role> <action> [namespace name]"
 REVOKE_USAGE = "<role> <key> [range_end] | <role> <action> [namespace name]"
 EPILOG = (
-    "An action has the form lock:acquire, or lock:* for all lock actions. See "
+    "An action has the form lock:acquire, or lock:* for all lock actions. In the name of a "
+    "topic:read permission, {user} stands for the caller, as in 'users.{user}'. See "
     "docs/reference/permissions.md."
 )
 

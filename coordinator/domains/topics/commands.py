@@ -9,6 +9,7 @@ import msgspec
 from coordinator.domains.topics import (
     batches,
     before_6,
+    deletion,
     leftovers,
     message_ids,
     model,
@@ -19,12 +20,21 @@ from coordinator.domains.topics.consumers import backlog, deferred, deleted_topi
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
 from coordinator.domains.topics.consumers.holding import skip_removed
+from coordinator.domains.topics.deletion import DELETED_KEPT_MS, LEFTOVERS
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, MessageRecord, TopicRecord, read_topic
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.plain_publishes import plain_publishes
 from coordinator.domains.topics.planned import commands as planned
-from coordinator.domains.topics.planned import records as planned_records
 from coordinator.domains.topics.removal import on_removal
+from coordinator.domains.topics.retention_rules import (
+    commands as rule_commands,
+)
+from coordinator.domains.topics.retention_rules import (
+    idle,
+)
+from coordinator.domains.topics.retention_rules import (
+    records as rules,
+)
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token
@@ -49,10 +59,6 @@ from coordinator_sdk.protocol.topics import (
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
-DELETED_KEPT_MS = 86_400_000
-"""How long a deleted topic's last sequence is remembered."""
-DELETED_KEPT_BELOW_PERCENT: Final = 50
-"""From this share of a limit on, it is not remembered, because no user can free that space."""
 FORGET_RETRY_MS: Final = 1000
 """Pause while a deleted topic's messages are still being removed, or queued for groups."""
 
@@ -62,13 +68,19 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     namespace, topic = command.namespace, command.topic
     record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
-        record = _new_topic(txn, namespace, topic, record, command.retention or Retention())
+        record = _new_topic(txn, namespace, topic, record)
+        if command.retention is not None:
+            has_rule = rules.rule_for(txn, namespace, topic) is not None
+            inherited = {name: getattr(record.retention, name) for name in command.keep if has_rule}
+            record.retention = msgspec.structs.replace(command.retention, **inherited)
+        _claim_age(txn, command, record)
         model.write_topic(txn, namespace, topic, record)
         return TopicResult(txn.revision)
     old, new = record.retention, command.retention or record.retention
     if txn.format >= features.KEPT_LIMITS:
         new = msgspec.structs.replace(new, **{name: getattr(old, name) for name in command.keep})
-    if new == old:
+    is_claimed = _claim_age(txn, command, record)
+    if new == old and not is_claimed:
         return TopicResult(txn.revision - 1, changed=False)
     record.retention = new
     if old.max_age_ms != record.retention.max_age_ms:
@@ -79,25 +91,31 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     return TopicResult(txn.revision)
 
 
+def _claim_age(txn: DomainTxn, command: TopicCreate, record: TopicRecord) -> bool:
+    """Mark an explicit maximum age that equals the inherited one; return whether there is one."""
+    is_claimed = (
+        command.retention is not None
+        and "max_age_ms" not in command.keep
+        and command.retention.max_age_ms == record.inherited_age_ms
+        and rules.rule_for(txn, command.namespace, command.topic) is not None
+    )
+    if is_claimed:
+        record.inherited_age_ms = None
+    return is_claimed
+
+
 def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:
     """Delete a topic. Its messages count as gone at once, and are deleted in slices."""
     namespace, topic = command.namespace, command.topic
     record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
         return TopicResult(txn.revision - 1, changed=False)
-    record.is_deleted = True
-    record.marks = []
-    message_ids.stop_aging(txn, namespace, topic)
-    leftovers.remove(txn, namespace, topic, LEFTOVERS)
-    retention.drop_up_to(txn, namespace, topic, record, sequence=None)
-    txn.cancel_timer(model.timer_key("age", namespace, topic))
-    model.write_topic(txn, namespace, topic, record)
-    _schedule_forgetting(txn, namespace, topic)
+    deletion.delete(txn, namespace, topic, record)
     return TopicResult(txn.revision)
 
 
 def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
-    """Append a message; an unknown topic is created with the default retention.
+    """Append a message; an unknown topic is created with the retention of its rule, if any.
 
     Raises:
         AlreadyExists: Another message has its id.
@@ -114,7 +132,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     if command.expected_sequence is not None:
         _check_expected(txn, command, record)
     if record is None or record.is_deleted:
-        record = _new_topic(txn, namespace, topic, record, Retention())
+        record = _new_topic(txn, namespace, topic, record)
         model.write_topic(txn, namespace, topic, record)
     if (command.delay_ms or command.at_ms) and (later := planned.plan(txn, command)) is not None:
         quota_relief.after_publish(txn, command)
@@ -205,6 +223,9 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     if kind == message_ids.KIND:
         message_ids.on_timer(txn, key)
         return
+    if kind in (idle.KIND, idle.PASS):
+        idle.on_timer(txn, key)
+        return
     if kind == leftovers.KIND:
         leftovers.on_timer(txn, key, LEFTOVERS)
         return
@@ -230,7 +251,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         elif record.is_trimming:
             txn.set_timer(key, DELETED_KEPT_MS)
         else:
-            _forget(txn, namespace, topic, record)
+            deletion.forget(txn, namespace, topic, record)
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
@@ -246,6 +267,8 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         txn.set_timer(record.key, SLICE_PAUSE_MS)
     if kind == planned.OVERDUE:
         txn.set_timer(model.timer_key(kind, namespace, names[0]), SLICE_PAUSE_MS)
+    if kind in (idle.KIND, rules.KIND):
+        idle.on_return(txn, namespace)
     if kind != "topic":
         return
     [topic], stored = names, model.decode_topic(record.value)
@@ -256,11 +279,9 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
 
 
-def _new_topic(
-    txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | None, limits: Retention
-) -> TopicRecord:
+def _new_topic(txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | None) -> TopicRecord:
     """Return the record of a new topic; a deleted one continues with its next sequence."""
-    record = TopicRecord(limits, txn.meta.clock_ms)
+    record = TopicRecord(Retention(), txn.meta.clock_ms)
     if old is not None:
         record.first_sequence, record.last_revision = old.first_sequence, old.last_revision
         record.is_trimming, record.jumps, record.removal = old.is_trimming, old.jumps, old.removal
@@ -273,30 +294,12 @@ def _new_topic(
         record.first_sequence = max(record.first_sequence, txn.restore_revision)
     if txn.format >= features.TOPIC_ORIGINS:
         record.origin = record.first_sequence if old is None else old.origin
+    if (rule := rules.rule_for(txn, namespace, topic)) is not None:
+        record.retention = msgspec.structs.replace(rule.retention)
+        record.inherited_age_ms = rule.retention.max_age_ms
+        record.skips_to_origin = bool(rule.max_idle_ms) and record.origin > txn.restore_revision
+        idle.start(txn, namespace, rule)
     return record
-
-
-def _schedule_forgetting(txn: DomainTxn, namespace: str, topic: str) -> None:
-    """Start the timer that deletes the record of a deleted topic."""
-    is_space_short = txn.format >= features.EARLY_FORGETTING and txn.uses_allowance(
-        namespace, DELETED_KEPT_BELOW_PERCENT
-    )
-    kept_ms = SLICE_PAUSE_MS if is_space_short else DELETED_KEPT_MS
-    txn.set_timer(model.timer_key("forget", namespace, topic), kept_ms)
-
-
-def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Delete the record of a deleted topic, and make new topics start above its sequences."""
-    txn.delete(model.topic_key(namespace, topic))
-    deleted_topics.on_forget(txn, namespace, topic, record)
-    key, used = model.floor_key(namespace), record.first_sequence - 1
-    floor = txn.get(key)
-    if used > (0 if floor is None else model.decode_floor(floor.value)):
-        txn.put(key, model.encode(used))
-
-
-LEFTOVERS: Final = {"planned": planned_records.remove, "recent": message_ids.forget}
-"""The function that deletes each kind of record that a deleted topic leaves behind."""
 
 
 def _session(requester: Requester, request: TopicSubscribe) -> list[int]:
@@ -319,18 +322,20 @@ DOMAIN = Domain(
         ),
         **batches.COMMANDS,
         **planned.COMMANDS,
+        **rule_commands.COMMANDS,
         **consumers.COMMANDS,
     },
     queries={
         TopicSubscribe: allowed(
-            "topic:subscribe", on="pattern", prefix_of=pattern_prefix, owners=_session
+            "topic:subscribe", "topic:read", on="pattern", prefix_of=pattern_prefix, owners=_session
         ),
-        TopicGet: allowed("topic:subscribe", "topic:operate", on="topic"),
-        TopicList: listing("topic:subscribe", "topics", "topic"),
-        TopicRead: allowed("topic:subscribe", on="topic"),
-        TopicLast: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),
+        TopicGet: allowed("topic:subscribe", "topic:read", "topic:operate", on="topic"),
+        TopicList: listing("topic:subscribe", "topics", "topic", otherwise="topic:read"),
+        TopicRead: allowed("topic:subscribe", "topic:read", on="topic"),
+        TopicLast: allowed("topic:subscribe", "topic:read", on="pattern", prefix_of=pattern_prefix),
         TopicSubscribers: allowed("topic:operate", on="topic", prefix_of=all_if_empty),
         **planned.QUERIES,
+        **rule_commands.QUERIES,
         **consumer_rules.QUERIES,
         **signals.QUERIES,
     },
@@ -346,6 +351,8 @@ DOMAIN = Domain(
         deferred.KIND: deferred.WRITES_PER_ENTRY,
         deleted_topics.KIND: deleted_topics.GROUPS_PER_ENTRY,
         message_ids.KIND: message_ids.SLICE_MAX,
+        idle.KIND: idle.WORK_MAX,
+        idle.PASS: idle.WORK_MAX,
         leftovers.KIND: leftovers.SLICE_MAX,
         planned.OVERDUE: planned.DUE_PER_ENTRY,
     },

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.dispatch import applied
+from coordinator.api.login.visitors import is_visitor
 from coordinator.replica.effects import VALID_MS, Proposal
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ def propose_batch(
     client = caller.client
     actor = caller.actor
     first_id = max(connection.first_id, 1)
+    if is_visitor(node, caller):
+        return None
     if not client or (not actor and node.machine.auth.enabled) or not node.open_batch():
         return None
     now_ms = node.replica.now_ms

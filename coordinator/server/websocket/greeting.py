@@ -4,6 +4,9 @@ The client is registered through the log. If there is no leader and the client s
 member answers without registering: the client can then read, and is registered on its next
 connection.
 
+A visitor changes nothing, so it gets a client id that is not registered. If it is given more
+permissions later, it is treated like any client that the cluster has forgotten.
+
 A greeting with the feature ``standby`` registers nothing. The connection stays idle until an
 ordinary greeting promotes it.
 """
@@ -22,6 +25,8 @@ from coordinator.api.field_rules import invalid
 from coordinator.api.grants import NewGrants
 from coordinator.api.login.authentication import address_of
 from coordinator.api.login.authorization import authorize
+from coordinator.api.login.visitors import is_visitor
+from coordinator.server.websocket.slow_links import TEXT_PARTS
 from coordinator.state.machine.commands import was_registered
 from coordinator_sdk.errors import (
     ClusterMismatch,
@@ -69,7 +74,7 @@ FEATURES = [
     *CLIENT_FEATURES,
 ]
 """The features that this member announces to clients."""
-NAMED_FEATURES = [feature for feature in FEATURES if feature != PARTS]
+NAMED_FEATURES = [feature for feature in FEATURES if feature != PARTS] + [TEXT_PARTS]
 _GOODBYES = (CloseCode.NORMAL_CLOSURE, CloseCode.GOING_AWAY)
 
 
@@ -202,6 +207,40 @@ class Greeting:
 
     def register(self) -> None:
         """Register the client through the log, which gives a new client its id."""
+        connection = self._connection
+        if is_visitor(connection.node, connection.caller):
+            connection.node.read(self._admit_visitor)
+        else:
+            self._propose()
+        self._schedule_leader_check()
+
+    def _admit_visitor(self, error: CoordinatorError | None) -> None:
+        """Answer without registration, if the caller is still a visitor after catching up."""
+        connection = self._connection
+        if connection.is_closed:
+            return
+        if error is None and not is_visitor(connection.node, connection.caller):
+            self._propose()
+            return
+        if self.is_answered:
+            self._end_early_answer()
+            return
+        try:
+            authorize(connection.node, connection.caller, AuthStatus())
+        except CoordinatorError as refused:
+            error = error or refused
+        if error is None:
+            self._answer(connection.node.revision, _new_client_id(), is_known=False)
+        else:
+            self.is_answered = True
+            connection.fail(self._id, error)
+
+    def _end_early_answer(self) -> None:
+        if self.is_early:
+            self.is_early = False
+            self._connection.announce()
+
+    def _propose(self) -> None:
         caller = self._connection.caller
         hello = self._hello
         self._connection.node.propose(
@@ -212,7 +251,6 @@ class Greeting:
             auth_revision=caller.auth_revision,
             scope=caller.scope,
         )
-        self._schedule_leader_check()
 
     def _schedule_leader_check(self) -> None:
         if ALONE in self.features:
@@ -256,9 +294,7 @@ class Greeting:
         ):
             return
         if self.is_answered:  # The leader was lost meanwhile.
-            if self.is_early:
-                self.is_early = False
-                self._connection.announce()
+            self._end_early_answer()
             return
         if outcome.error is not None:
             self.is_answered = True
@@ -304,5 +340,6 @@ class Greeting:
             leaderless_ms=leaderless_ms,
             reached=reached,
         )
-        node.connected_clients.connected(self._connection, client)
+        if not is_visitor(node, self._connection.caller):
+            node.connected_clients.connected(self._connection, client)
         self._connection.greeted(self._id, revision, result)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 
 from coordinator.state.permissions.records import allows_backups
+from coordinator.state.permissions.user_topics import TOPIC_READ
 from coordinator.wire import features
 from coordinator.wire.command import (
     OLDEST,
@@ -127,6 +128,8 @@ def _uses(since: Mapping[Since, int], part: Struct) -> Iterator[tuple[int, str]]
         yield since[kind], tag
     if isinstance(part, DomainPermission) and allows_backups(part):
         yield features.BACKUP_PERMISSION, part.action
+    if isinstance(part, DomainPermission) and part.action == TOPIC_READ:
+        yield features.TOPIC_READ_PERMISSION, part.action
     fields = kind.__struct_fields__
     defaults = kind.__struct_defaults__
     for name, default in zip(fields[len(fields) - len(defaults) :], defaults, strict=True):

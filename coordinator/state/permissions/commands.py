@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 from coordinator.state.keyspace.check import check_id
 from coordinator.state.permissions import role_rules
 from coordinator.state.permissions.records import ApiKeyRecord
+from coordinator.state.permissions.user_topics import check_topic_read
 from coordinator.wire import features
 from coordinator.wire.command import OLDEST, ApiKeysExpire, LogoutsExpire, TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import InvalidRequest
@@ -115,6 +116,7 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
             store.role_grant_key(command.role, keys)
         case auth.RoleGrant(key=None, domain=DomainPermission() as permission):
             check_action(permission.action)
+            check_topic_read(permission)
             store.role_grant_domain(command.role, permission)
         case auth.RoleRevoke(key=KeyPermission() as keys, domain=None):
             store.role_revoke_key(command.role, keys.key, keys.range_end)

@@ -18,6 +18,7 @@ from coordinator.state.permissions.role_rules import (
     token_of,
     token_scope,
 )
+from coordinator.state.permissions.user_topics import TOPIC_READ, filled_in, is_template
 from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import auth as texts
 from coordinator_sdk.protocol.auth import (
@@ -118,7 +119,7 @@ class Rights:
         writable: The keys that may be written.
     """
 
-    __slots__ = ("_domains", "is_root", "readable", "roles", "writable")
+    __slots__ = ("_domains", "_templates", "is_root", "readable", "roles", "writable")
 
     def __init__(
         self,
@@ -144,20 +145,42 @@ class Rights:
         self._domains: dict[str, list[PatternIndex[PatternIndex[None]]]] = {}
         """For each action, indexes of the allowed names by namespace."""
         patterns: dict[tuple[str, str], list[str]] = {}
+        self._templates: list[DomainPermission] = []
+        """The permissions with ``{user}``, which allow nothing until `of_user` fills them in."""
         for each in domains:
-            patterns.setdefault((each.action, each.namespace), []).append(each.name)
+            if is_template(each):
+                self._templates.append(each)
+            else:
+                patterns.setdefault((each.action, each.namespace), []).append(each.name)
         for (action, namespace), names in patterns.items():
             (namespaces,) = self._domains.setdefault(action, [PatternIndex()])
             allowed = namespaces.setdefault(namespace, PatternIndex())
             for name in names:
                 allowed.setdefault(name, None)
         for part in parts:
+            self._templates += part._templates
             for action, indexes in part._domains.items():
                 self._domains.setdefault(action, []).extend(indexes)
 
     def __bool__(self) -> bool:
         """Return whether anything is allowed at all."""
         return self.is_root or bool(self._domains or self.readable or self.writable)
+
+    @property
+    def is_visitor(self) -> bool:
+        """Whether ``topic:read`` is allowed, and nothing else."""
+        has_only_topic_read = TOPIC_READ in self._domains and len(self._domains) == 1
+        return has_only_topic_read and not (self.is_root or self.readable or self.writable)
+
+    def of_user(self, user: str) -> Rights:
+        """Return these rights with ``{user}`` standing for a user."""
+        if not self._templates:
+            return self
+        own = [filled_in(template, user) for template in self._templates]
+        rights = Rights((), own, is_root=self.is_root, roles=self.roles, parts=[self])
+        rights.readable = self.readable
+        rights.writable = self.writable
+        return rights
 
     def may_read(self, key: bytes, range_end: bytes = b"") -> bool:
         """Return whether every key of a range may be read."""
@@ -300,7 +323,7 @@ def _key_of(store: AuthStore, scope: str) -> ApiKeyRecord | None:
 
 def _compute_rights(store: AuthStore, actor: str, scope: str) -> Rights:
     """Find a caller's rights by its roles, and cache them."""
-    rights = _rights_of_roles(store, tuple(caller_roles(store, actor, scope)))
+    rights = _rights_of_roles(store, tuple(caller_roles(store, actor, scope))).of_user(actor)
     if len(store.rights) >= RIGHTS_MAX:
         store.rights.clear()
     store.rights[actor, scope] = rights

@@ -187,24 +187,32 @@ def all_if_empty(name: str) -> str | None:
     return None if name else ""
 
 
-def listing(action: str, items: str, on: str = "name") -> Rule:
+def listing(action: str, items: str, on: str = "name", *, otherwise: str = "") -> Rule:
     """Return the rule of a listing that shows only the items on which an action is allowed.
 
     Args:
         action: The action.
         items: The field of the result that holds the list.
         on: The field of its items that names them.
+        otherwise: Another action that is enough.
     """
+    actions = (action, otherwise) if otherwise else (action,)
 
     def allows(requester: Requester, request: Any) -> bool:
-        return requester.rights.may_some(action, request.namespace)
+        return any(requester.rights.may_some(each, request.namespace) for each in actions)
 
     def hide(requester: Requester, request: Any, result: Any) -> None:
         may, namespace = requester.rights.may, request.namespace
         listed = getattr(result, items)
-        listed[:] = [item for item in listed if may(action, namespace, getattr(item, on))]
+        listed[:] = [
+            item
+            for item in listed
+            if may(action, namespace, getattr(item, on))
+            or (otherwise and may(otherwise, namespace, getattr(item, on)))
+        ]
 
-    return Rule(f"`{action}` (filtered)", allows, hide)
+    needs = " or ".join(f"`{each}`" for each in actions)
+    return Rule(f"{needs} (filtered)", allows, hide)
 
 
 def may_use_guard(requester: Requester, guard: Guard | None) -> bool:

@@ -50,6 +50,7 @@ ACTIONS = (
     "service:read",
     "service:operate",
     "topic:publish",
+    "topic:read",
     "topic:subscribe",
     "topic:operate",
     "election:campaign",
@@ -121,7 +122,8 @@ class DomainPermission(Struct, array_like=True):
     """A permission for an action on the objects that match a namespace and a name.
 
     ``action`` is one of `ACTIONS`, or a wildcard such as ``lock:*``. ``namespace`` and ``name``
-    match exactly, or as a prefix if they end with ``*``.
+    match exactly, or as a prefix if they end with ``*``. In the name of a ``topic:read``
+    permission, ``{user}`` stands for the caller.
     """
 
     action: str

@@ -6,6 +6,7 @@ at the end, for one or more.
 
 from __future__ import annotations
 
+import re
 from typing import ClassVar
 
 from msgspec import Struct
@@ -57,8 +58,55 @@ class TopicDelete(ChangeRequest["TopicResult"], tag="topics.delete"):
     topic: str
 
 
+class RetentionRule(Struct, array_like=True):
+    """The retention of the topics that match a pattern.
+
+    Attributes:
+        pattern: The topics that it applies to, unless a more specific rule matches them.
+        retention: The limits of new topics.
+        max_idle_ms: A topic is deleted after this long without a publish; 0 for never.
+    """
+
+    pattern: str
+    retention: Retention
+    max_idle_ms: int = 0
+
+
+class RetentionRuleSet(ChangeRequest["TopicResult"], tag="topics.set_rule"):
+    """Create or change a retention rule. An omitted limit is unchanged, and 0 removes it."""
+
+    namespace: str
+    pattern: str
+    max_age_ms: int | None = None
+    max_messages: int | None = None
+    max_bytes: int | None = None
+    max_idle_ms: int | None = None
+
+
+class RetentionRuleDelete(ChangeRequest["TopicResult"], tag="topics.delete_rule"):
+    """Delete a retention rule. Its topics keep their limits."""
+
+    namespace: str
+    pattern: str
+
+
+class RetentionRuleList(RepeatableRequest["RetentionRuleListResult"], tag="topics.rules"):
+    """List the retention rules of a namespace."""
+
+    namespace: str
+    revision: int = 0
+    serializable: bool = False
+    max_staleness_ms: int = 0
+
+
+class RetentionRuleListResult(Struct, array_like=True):
+    """Answer to `RetentionRuleList`. The first rule that matches a topic applies to it."""
+
+    rules: list[RetentionRule]
+
+
 class TopicPublish(ChangeRequest["TopicPublishResult"], tag="topics.publish"):
-    """Append one message. An unknown topic is created with the default retention.
+    """Append one message. An unknown topic is created, with the retention of its rule if any.
 
     An ``id`` makes retries safe: the topic keeps one message with that id. With
     ``expected_sequence`` the message is appended only if that is the topic's last sequence, 0 for
@@ -223,7 +271,11 @@ TopicItem = TopicMessages | TopicGap | TopicReady
 
 
 class TopicInfo(Struct, array_like=True):
-    """A topic. ``last_sequence`` is 0 if nothing was ever published."""
+    """A topic. ``last_sequence`` is 0 if nothing was ever published.
+
+    ``rule`` is the pattern of the retention rule that applies, if any. That rule deletes the topic
+    after ``max_idle_ms`` without a publish; 0 means never.
+    """
 
     namespace: str
     topic: str
@@ -233,6 +285,8 @@ class TopicInfo(Struct, array_like=True):
     messages: int = 0
     bytes: int = 0
     created_ms: int = 0
+    rule: str = ""
+    max_idle_ms: int = 0
 
 
 class TopicPublishResult(Struct, array_like=True):
@@ -304,3 +358,22 @@ class TopicSubscribersResult(Struct, array_like=True):
 
 # Names of earlier releases, which programs may still use.
 REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)
+
+
+def user_topic(template: str, user: str) -> str:
+    """Return a user's topic, replacing ``{user}`` as a ``topic:read`` permission does.
+
+    ASCII letters, digits and ``-_:@|+`` are kept. Every other byte of the name becomes ``~`` and
+    two uppercase hexadecimal digits, so ``app:al@example.com`` becomes ``app:al@example~2Ecom``.
+
+    Args:
+        template: A topic or pattern, such as ``users.{user}``.
+        user: The user's name, including the prefix of its issuer.
+
+    Raises:
+        ValueError: The template has no ``{user}``, so all users would share the topic.
+    """
+    if "{user}" not in template:
+        raise ValueError(f"the template {template!r} must contain {{user}}")
+    escaped = re.sub(rb"[^\w:@|+-]", lambda byte: b"~%02X" % ord(byte[0]), user.encode())
+    return template.replace("{user}", escaped.decode())

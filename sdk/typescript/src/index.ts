@@ -16,3 +16,4 @@ export type { Instance, InstanceFilter, Services, ServiceUpdate } from "./servic
 export type { Session, SessionOptions, Sessions } from "./sessions.ts";
 export type { Stream, StreamOptions } from "./streams.ts";
 export type { Gap, Message, PublishOptions, SubscribeOptions, Topics } from "./topics.ts";
+export { userTopic } from "./users.ts";

@@ -152,7 +152,7 @@ def test_connection_counts_return_to_zero(history: list[tuple[int, int, str]]) -
             elif not slot.transport.is_aborted:
                 slot.take(ROOT)
         assert slots.connections <= 7
-        assert sum(slots._by_address.values()) == slots.connections
+        assert sum(map(len, slots._by_address.values())) == slots.connections
         assert slots.quotas.connections.total == slots.connections
     for slot in places:
         slot.leave()

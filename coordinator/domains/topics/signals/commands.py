@@ -17,7 +17,7 @@ from coordinator_sdk.protocol.signals import (
 
 QUERIES: dict[type[Any], Rule] = {
     SignalSend: allowed("topic:publish", on="topic"),
-    TopicListen: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),
+    TopicListen: allowed("topic:subscribe", "topic:read", on="pattern", prefix_of=pattern_prefix),
     TopicRequest: allowed("topic:publish", on="topic"),
     TopicServe: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),
     TopicDrain: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),

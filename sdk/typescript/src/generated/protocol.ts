@@ -1847,6 +1847,37 @@ export interface RetentionParams {
   max_bytes?: number | null;
 }
 
+export interface RetentionRule {
+  pattern: string;
+  retention: Retention;
+  max_idle_ms: number;
+}
+
+export interface RetentionRuleDelete {
+  namespace?: string;
+  pattern: string;
+}
+
+export interface RetentionRuleList {
+  namespace?: string;
+  revision?: number;
+  serializable?: boolean;
+  max_staleness_ms?: number;
+}
+
+export interface RetentionRuleListResult {
+  rules: RetentionRule[];
+}
+
+export interface RetentionRuleSet {
+  namespace?: string;
+  pattern: string;
+  max_age_ms?: number | null;
+  max_messages?: number | null;
+  max_bytes?: number | null;
+  max_idle_ms?: number | null;
+}
+
 export interface RevisionAt {
   clock_ms?: number;
 }
@@ -2513,6 +2544,8 @@ export interface TopicInfo {
   messages: number;
   bytes: number;
   created_ms: number;
+  rule: string;
+  max_idle_ms: number;
 }
 
 export interface TopicLast {
@@ -3004,6 +3037,7 @@ export interface Operations {
   "topics.cancel": { params: PlannedMessageCancel; result: TopicResult; item: never };
   "topics.create": { params: TopicCreate; result: TopicResult; item: never };
   "topics.delete": { params: TopicDelete; result: TopicResult; item: never };
+  "topics.delete_rule": { params: RetentionRuleDelete; result: TopicResult; item: never };
   "topics.drain": { params: TopicDrain; result: null; item: never };
   "topics.get": { params: TopicGet; result: TopicInfo; item: never };
   "topics.last": { params: TopicLast; result: TopicLastResult; item: never };
@@ -3015,7 +3049,9 @@ export interface Operations {
   "topics.read": { params: TopicRead; result: TopicReadResult; item: never };
   "topics.reply": { params: TopicReply; result: null; item: never };
   "topics.request": { params: TopicRequest; result: TopicAnswer; item: never };
+  "topics.rules": { params: RetentionRuleList; result: RetentionRuleListResult; item: never };
   "topics.serve": { params: TopicServe; result: null; item: TopicQuestion };
+  "topics.set_rule": { params: RetentionRuleSet; result: TopicResult; item: never };
   "topics.signal": { params: SignalSend; result: null; item: never };
   "topics.subscribe": { params: TopicSubscribe; result: null; item: TopicMessages | TopicGap | TopicReady };
   "topics.subscribers": { params: TopicSubscribers; result: TopicSubscribersResult; item: never };
@@ -3118,8 +3154,10 @@ export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set([
   "topics.cancel",
   "topics.create",
   "topics.delete",
+  "topics.delete_rule",
   "topics.publish",
   "topics.publish_many",
+  "topics.set_rule",
   "users.add",
   "users.change_password",
   "users.delete",
@@ -3132,7 +3170,7 @@ export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set([
 export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set(["topics.drain", "topics.reply", "topics.request", "topics.signal"]);
 
 /** The actions of domain permissions. */
-export const ACTIONS = ["lock:acquire", "lock:read", "lock:force-release", "service:register", "service:read", "service:operate", "topic:publish", "topic:subscribe", "topic:operate", "election:campaign", "election:read", "election:operate", "job:run", "job:read", "job:operate", "discovery:create", "discovery:join", "limit:take", "limit:read", "limit:operate", "schedule:serve", "schedule:read", "schedule:operate", "session:open", "session:read", "session:operate", "lease:use", "quota:read", "cluster:read", "cluster:admin", "auth:admin", "backup:save"] as const;
+export const ACTIONS = ["lock:acquire", "lock:read", "lock:force-release", "service:register", "service:read", "service:operate", "topic:publish", "topic:read", "topic:subscribe", "topic:operate", "election:campaign", "election:read", "election:operate", "job:run", "job:read", "job:operate", "discovery:create", "discovery:join", "limit:take", "limit:read", "limit:operate", "schedule:serve", "schedule:read", "schedule:operate", "session:open", "session:read", "session:operate", "lease:use", "quota:read", "cluster:read", "cluster:admin", "auth:admin", "backup:save"] as const;
 export type Action = (typeof ACTIONS)[number];
 
 /** The domains with grants, which therefore have a history of holders. */
@@ -3141,8 +3179,8 @@ export type GrantDomain = (typeof GRANT_DOMAINS)[number];
 
 /** The operations that have each of the common parameters. */
 export const OPERATIONS_WITH = {
-  namespace: ["cluster.blame", "cluster.grants", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.serve", "topics.signal", "topics.subscribe", "topics.subscribers"],
+  namespace: ["cluster.blame", "cluster.grants", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
   page: ["consumers.dead", "consumers.in_flight", "consumers.list", "consumers.positions", "elections.list", "groups.list", "jobs.list", "latches.list", "leases.list", "limits.list", "locks.list", "namespaces.list", "quotas.usage", "schedules.list", "semaphores.list", "services.discover", "services.list", "sessions.list", "topics.last", "topics.list", "topics.planned"],
-  revision: ["cluster.hash", "consumers.get", "consumers.list", "discovery.get", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.compact", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.list"],
-  serializable: ["consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read"],
+  revision: ["cluster.hash", "consumers.get", "consumers.list", "discovery.get", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.compact", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.list", "topics.rules"],
+  serializable: ["consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read", "topics.rules"],
 };

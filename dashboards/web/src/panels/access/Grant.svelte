@@ -44,5 +44,8 @@
       Namespace (end with <code>*</code> to match a prefix)
     </Field>
     <Field class="mono" bind:value={name}>Name (end with <code>*</code> to match a prefix)</Field>
+    {#if action === "topic:read"}
+      <p>To give each user a topic, use a name such as <code>users.&lbrace;user&rbrace;</code>.</p>
+    {/if}
   {/if}
 </Confirm>
