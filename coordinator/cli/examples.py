@@ -61,6 +61,9 @@ service maintenance orders orders-1 --reason 'new disk'
 topic create orders.created --max-age 24h
 topic publish orders.created '{"id": 7}'
 topic publish reminders 'pay order 7' --id order-7 --delay 24h
+topic set-rule 'orders.>' --max-messages 100 --max-idle 24h
+topic rules
+topic rm-rule 'orders.>'
 topic planned
 topic cancel reminders order-7
 topic subscribe 'orders.>' --start earliest

@@ -142,6 +142,7 @@ async def elections(round: Round) -> None:
 
 
 async def topics(round: Round) -> None:
+    await round.do("topics.set_rule", pattern=round.name, max_idle_ms=HOUR_MS)
     await round.do("topics.create", retention=Retention(max_age_ms=HOUR_MS))
     await round.do("topics.publish", payload=b"x", id=round.name)
     await round.read("topics", but=("topics.serve",))
@@ -155,6 +156,7 @@ async def topics(round: Round) -> None:
     await round.do("topics.reply", question=TopicServe.decode_item((await item).item).question)
     await asking
     await round.do("topics.drain", stream=server)
+    await round.do("topics.delete_rule", pattern=round.name)
     await round.do("topics.delete")
 
 

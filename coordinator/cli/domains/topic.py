@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
-from coordinator.cli import output
+from coordinator.cli import output, tables
 from coordinator.cli.domains import listing, messages, publishing, signals
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import integer, pairs, seconds
@@ -24,12 +24,22 @@ def add(command_set: CommandSet) -> None:
     group = command_set.group("topic", "publish and subscribe to durable topics")
     summary = "create a topic, or change its retention limits"
     create_flag = group.command("create", create, "<topic>", summary).add_argument
+    summary = "create or change the retention rule for matching topics"
+    rule_flag = group.command("set-rule", set_rule, "<pattern>", summary).add_argument
     for flag, parse, about in (
         ("--max-age", seconds, "how long to keep messages, e.g. 24h"),
         ("--max-messages", integer, "how many messages to keep"),
         ("--max-bytes", integer, "how many bytes to keep"),
     ):
-        create_flag(flag, type=_or_default(parse), help=f"{about}; 0 for no limit, or 'default'")
+        for add_limit in (create_flag, rule_flag):
+            add_limit(flag, type=_or_default(parse), help=f"{about}; 0 for no limit, or 'default'")
+    rule_flag(
+        "--max-idle",
+        type=_or_default(seconds),
+        help="delete a topic after this long without a publish, e.g. 24h; 0 for never",
+    )
+    listing.tabular(group.command("rules", rules, "", "list retention rules by precedence"))
+    group.command("rm-rule", remove_rule, "<pattern>", "delete a retention rule")
     publishing.add(group)
     summary = "print messages from matching topics as they arrive"
     parser = group.command("subscribe", subscribe, "<pattern>", summary)
@@ -67,14 +77,18 @@ def _or_default(parse: Callable[[str], float]) -> Callable[[str], float | str]:
     return parse_limit
 
 
+def _given_limits(context: Context, *more: str) -> dict[str, Any]:
+    return {
+        name: None if value == "default" else value
+        for name in ("max_age", "max_messages", "max_bytes", *more)
+        if (value := getattr(context.flags, name)) is not None
+    }
+
+
 async def create(context: Context) -> None:
     """Create a topic, or change the limits that are given."""
     [topic] = context.arguments(1, 1, "topic create takes a topic name")
-    limits: dict[str, Any] = {
-        name: None if value == "default" else value
-        for name in ("max_age", "max_messages", "max_bytes")
-        if (value := getattr(context.flags, name)) is not None
-    }
+    limits = _given_limits(context)
     async with context.client() as client:
         try:
             await client.topics.get(topic)
@@ -94,6 +108,41 @@ async def remove(context: Context) -> None:
     if not result.changed:
         raise CommandError(f"topic {topic!r} does not exist")
     output.answer(context, result, f"topic {output.clean(topic)} deleted")
+
+
+async def set_rule(context: Context) -> None:
+    """Create a retention rule, or change the limits that are given."""
+    [pattern] = context.arguments(1, 1, "topic set-rule takes a pattern")
+    async with context.client() as client:
+        result = await client.topics.set_rule(pattern, **_given_limits(context, "max_idle"))
+    word = "set" if result.changed else "is unchanged"
+    output.answer(context, result, f"retention rule {output.clean(pattern)} {word}")
+
+
+async def remove_rule(context: Context) -> None:
+    """Delete a retention rule."""
+    [pattern] = context.arguments(1, 1, "topic rm-rule takes the pattern of a rule")
+    async with context.client() as client:
+        result = await client.topics.delete_rule(pattern)
+    if not result.changed:
+        raise CommandError(f"retention rule {pattern!r} does not exist")
+    output.answer(context, result, f"retention rule {output.clean(pattern)} deleted")
+
+
+async def rules(context: Context) -> None:
+    """List the retention rules."""
+    context.arguments(0, 0, "topic rules takes no arguments")
+    async with context.client() as client:
+        found = await client.topics.rules(revision=context.revision)
+    rows = [
+        (
+            rule.pattern,
+            _retention(rule.retention),
+            output.span(rule.max_idle_ms / 1000) if rule.max_idle_ms else "unlimited",
+        )
+        for rule in found
+    ]
+    tables.show(context, ("PATTERN", "KEEPS", "MAX IDLE"), rows, found)
 
 
 def start_of(text: str, after_revision: int | None) -> dict[str, Any]:

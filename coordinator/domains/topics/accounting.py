@@ -17,7 +17,12 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.publishing import PlannedMessageCancel
-from coordinator_sdk.protocol.topics import TopicCreate, TopicDelete
+from coordinator_sdk.protocol.topics import (
+    RetentionRuleDelete,
+    RetentionRuleSet,
+    TopicCreate,
+    TopicDelete,
+)
 
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
@@ -60,7 +65,7 @@ def _replayed_bytes(record: KeyValue) -> int:
 ACCOUNTING: Final = Accounting(
     kinds={
         "topic": objects("topics", _topic_bytes),
-        **dict.fromkeys(("floor", "leftovers", "ids"), overhead("topics")),
+        **dict.fromkeys(("floor", "leftovers", "ids", "rules", "idle"), overhead("topics")),
         "message": objects("messages"),
         **dict.fromkeys(("id", "recent"), parts("messages")),
         "planned": objects("planned messages", _planned_bytes),
@@ -75,6 +80,8 @@ ACCOUNTING: Final = Accounting(
     settings=(TopicCreate,),
     essential=(
         TopicDelete,
+        RetentionRuleSet,
+        RetentionRuleDelete,
         PlannedMessageCancel,
         ConsumerGroupRemove,
         MessageTake,

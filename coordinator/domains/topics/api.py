@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from coordinator.api.checks import check_struct
@@ -25,6 +26,9 @@ from coordinator.domains.topics.planned.operations import OPERATIONS as PLANNED
 from coordinator.domains.topics.planned.operations import PUBLISH_ERRORS, PUBLISH_FIELDS
 from coordinator.domains.topics.planned.totals import PlannedTally
 from coordinator.domains.topics.publishing import check_publish, is_plain
+from coordinator.domains.topics.retention_rules import records as rules
+from coordinator.domains.topics.retention_rules.operations import OPERATIONS as RULES
+from coordinator.domains.topics.retention_rules.operations import with_rule
 from coordinator.domains.topics.signals.operations import OPERATIONS as SIGNALS
 from coordinator.domains.topics.subscriptions import serve_subscribe, serve_subscribers
 from coordinator.domains.topics.totals import TopicTally
@@ -95,18 +99,34 @@ def _find(view: View, namespace: str, topic: str) -> model.TopicRecord:
 
 def _get(view: View, request: TopicGet) -> TopicInfo:
     record = _find(view, request.namespace, request.topic)
-    return model.topic_view(view, request.namespace, request.topic, record)
+    return with_rule(view, model.topic_view(view, request.namespace, request.topic, record))
+
+
+def _list(view: View, request: TopicList) -> Iterator[list[TopicInfo]]:
+    has_rules = view.get(rules.key(request.namespace)) is not None
+    for portion in model.topics_view(view, request):
+        yield [with_rule(view, info) for info in portion] if has_rules else portion
+
+
+def _rules_range(namespace: str) -> KeyRange:
+    key = rules.key(namespace)
+    return key, key + b"\0"
 
 
 def _get_ranges(request: TopicGet) -> list[KeyRange]:
     key = model.topic_key(request.namespace, request.topic)
-    return [(key, key + b"\0"), model.messages(request.namespace, request.topic)]
+    return [
+        (key, key + b"\0"),
+        model.messages(request.namespace, request.topic),
+        _rules_range(request.namespace),
+    ]
 
 
 def _list_ranges(request: TopicList) -> list[KeyRange]:
     return [
         model.topics(request.namespace, request.pattern),
         model.every_message(request.namespace),
+        _rules_range(request.namespace),
     ]
 
 
@@ -198,7 +218,7 @@ API = DomainApi(
             route=Route("GET /topics/{topic}", "Read one topic", raises=(NotFound,)),
         ),
         TopicList: ListQuery(
-            model.topics_view,
+            _list,
             check_pattern,
             _list_ranges,
             route=Route(
@@ -272,6 +292,7 @@ API = DomainApi(
                 descriptions={"topic": "Only subscriptions whose pattern matches this topic."},
             ),
         ),
+        **RULES,
         **PLANNED,
         **CONSUMERS,
         **SIGNALS,

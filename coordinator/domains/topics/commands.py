@@ -26,15 +26,9 @@ from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.plain_publishes import plain_publishes
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.removal import on_removal
-from coordinator.domains.topics.retention_rules import (
-    commands as rule_commands,
-)
-from coordinator.domains.topics.retention_rules import (
-    idle,
-)
-from coordinator.domains.topics.retention_rules import (
-    records as rules,
-)
+from coordinator.domains.topics.retention_rules import commands as rule_commands
+from coordinator.domains.topics.retention_rules import idle
+from coordinator.domains.topics.retention_rules import records as rules
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token

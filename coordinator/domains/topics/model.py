@@ -86,6 +86,10 @@ class TopicRecord(Struct, array_like=True):
         jumps: Pairs of consecutive sequences with a gap between them, caused by a restore.
         origin: Its very first sequence; 1 if it was created before format 6.
         removal: The latest removal other than by a publish, from format 6.
+        inherited_age_ms: The maximum age that it got from its rule or by default; None if that
+            same age was then set explicitly.
+        skips_to_origin: Whether a reader below ``origin`` continues there without a gap. Under an
+            idle rule, such a position is normally the end of a forgotten topic of the same name.
     """
 
     retention: Retention
@@ -99,6 +103,13 @@ class TopicRecord(Struct, array_like=True):
     aged: int = 0
     origin: int = 1
     removal: Removal | None = None
+    inherited_age_ms: int | None = Retention().max_age_ms
+    skips_to_origin: bool = False
+
+    @property
+    def has_own_age(self) -> bool:
+        """Whether its maximum age was set explicitly, which exempts it from idle deletion."""
+        return self.retention.max_age_ms != self.inherited_age_ms
 
     def is_dormant(self, last: int) -> bool:
         """Return whether the age timer has stopped, because the message ``last`` has expired."""
@@ -106,6 +117,8 @@ class TopicRecord(Struct, array_like=True):
 
     def after(self, sequence: int) -> int:
         """Return the sequence that follows another one."""
+        if self.skips_to_origin and sequence < self.origin:
+            return self.origin
         for last, first in self.jumps:
             if last == sequence:
                 return first

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from coordinator.domains.topics import model
 from coordinator.domains.topics.planned import records as planned_records
 from coordinator.domains.topics.planned.records import KIND as PLANNED
+from coordinator.domains.topics.retention_rules import idle
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -23,6 +24,8 @@ def on_removal(txn: DomainTxn, record: KeyValue) -> None:
     namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
     if kind == PLANNED:
         planned_records.remove(txn, record)
+    elif kind == idle.KIND:
+        idle.cancel_timers(txn, namespace, names[0])
     elif kind == "floor":
         _raise_floor(txn, namespace, model.decode_floor(record.value))
     elif kind == "message":

@@ -47,6 +47,10 @@ from ..protocol.topics import (
     SEQUENCE,
     TIME,
     Retention,
+    RetentionRule,
+    RetentionRuleDelete,
+    RetentionRuleList,
+    RetentionRuleSet,
     SubscriptionInfo,
     TopicCreate,
     TopicDelete,
@@ -100,16 +104,14 @@ class Subscription(Reader[TopicMessage]):
         self._messages = stream
         stream.member_features = lambda: () if link.hello is None else link.hello.features
         stream.reopen = partial(_reopen, link, stream)
-        stream.list_topics = partial(
-            fetch_all_pages, link, TopicList(body.namespace, body.pattern), "topics"
-        )
+        stream.list_topics = link.call
 
     @property
     def positions(self) -> dict[str, int]:
         """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
 
         A topic whose messages have arrived but are all unread has the sequence before the first.
-        Once there are hundreds of topics, deleted ones are dropped.
+        Deleted topics are dropped once there are hundreds of positions, and more than topics.
         """
         stream = self._messages
         positions = dict(stream.positions)
@@ -118,6 +120,17 @@ class Subscription(Reader[TopicMessage]):
         for message in reversed(stream.items):
             positions[message.topic] = message.sequence - 1
         return positions
+
+
+def _rule_limit(value: int | UnsetType | None, default: int) -> int | None:
+    """Convert a limit for `RetentionRuleSet`, in which None means unchanged."""
+    if value is UNSET:
+        return None
+    return default if value is None else value
+
+
+def _limit_ms(value: Duration | UnsetType | None, name: str) -> int | UnsetType | None:
+    return value if value is None or value is UNSET else to_milliseconds(value, name)
 
 
 def _reopen(link: ClusterConnection, stream: MessageStream) -> None:
@@ -277,8 +290,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     ) -> TopicResult:
         """Create a topic, or change its retention. The oldest messages are removed first.
 
-        An omitted limit keeps its value, or has the default in a new topic. None resets a limit to
-        its default, and 0 removes it.
+        An omitted limit keeps its value, or in a new topic has that of its rule or the default.
+        None resets a limit to its default, and 0 removes it.
 
         Args:
             topic: Name of the topic.
@@ -286,11 +299,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             max_messages: Messages to keep; 100,000 by default.
             max_bytes: Bytes to keep; 256 MiB by default.
         """
-        max_age_ms: int | UnsetType | None
-        if max_age is None or max_age is UNSET:
-            max_age_ms = max_age
-        else:
-            max_age_ms = to_milliseconds(max_age, "max_age")
+        max_age_ms = _limit_ms(max_age, "max_age")
         limits = {"max_age_ms": max_age_ms, "max_messages": max_messages, "max_bytes": max_bytes}
         keep = [name for name, value in limits.items() if value is UNSET]
         if len(keep) == len(limits):
@@ -316,6 +325,46 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     async def delete(self, topic: str) -> TopicResult:
         """Delete a topic and its messages."""
         return await self._link.call(TopicDelete(self._namespace, topic))
+
+    async def set_rule(
+        self,
+        pattern: str,
+        *,
+        max_age: Duration | UnsetType | None = UNSET,
+        max_messages: int | UnsetType | None = UNSET,
+        max_bytes: int | UnsetType | None = UNSET,
+        max_idle: Duration | UnsetType | None = UNSET,
+    ) -> TopicResult:
+        """Create or change the retention rule for the topics that match a pattern.
+
+        An omitted limit is unchanged. None resets a limit to its default, and 0 removes it.
+
+        Args:
+            pattern: The topics, such as ``orders.>``. Only the most specific rule applies to each.
+            max_age: How long a new topic keeps a message; a day by default.
+            max_messages: Messages that a new topic keeps; 100,000 by default.
+            max_bytes: Bytes that a new topic keeps; 256 MiB by default.
+            max_idle: Delete a new or existing topic after this long without a publish, unless it
+                has its own ``max_age``, delayed messages, or messages that a group holds.
+        """
+        defaults = Retention()
+        request = RetentionRuleSet(
+            self._namespace,
+            pattern,
+            _rule_limit(_limit_ms(max_age, "max_age"), defaults.max_age_ms),
+            _rule_limit(max_messages, defaults.max_messages),
+            _rule_limit(max_bytes, defaults.max_bytes),
+            _rule_limit(_limit_ms(max_idle, "max_idle"), 0),
+        )
+        return await self._link.call(request)
+
+    async def delete_rule(self, pattern: str) -> TopicResult:
+        """Delete the retention rule with this pattern. Its topics keep their limits."""
+        return await self._link.call(RetentionRuleDelete(self._namespace, pattern))
+
+    async def rules(self, *, revision: int = 0) -> list[RetentionRule]:
+        """List the retention rules in order of precedence, now or at a past ``revision``."""
+        return (await self._link.call(RetentionRuleList(self._namespace, revision))).rules
 
     @shows_usage('iterate over client.topics.subscribe("orders.>", start="earliest")')
     def subscribe(

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from coordinator.domains.topics import commands, model
-from coordinator.domains.topics.commands import DELETED_KEPT_MS, DOMAIN
+from coordinator.domains.topics.commands import DOMAIN
+from coordinator.domains.topics.deletion import DELETED_KEPT_MS
 from coordinator.domains.topics.model import HEADER_BYTES, PUBLISH_TRIM_MAX
 from coordinator.domains.topics.retention import AGE_TICKS, SLICE_MAX, SLICE_MAX_BEFORE_4
 from coordinator_sdk.errors import GuardFailed

@@ -571,6 +571,9 @@ async def use_groups(groups: Groups, session: Session) -> None:
 async def use_topics(topics: Topics, lock: Lock) -> None:
     show(await topics.create("a", max_age=1.5, max_messages=1, max_bytes=1))
     show(await topics.delete("a"))
+    show(await topics.set_rule("a.>", max_age=60, max_messages=5, max_bytes=None, max_idle=60))
+    show(await topics.rules(revision=1))
+    show(await topics.delete_rule("a.>"))
     show(await topics.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await topics.list(pattern="a", revision=1, serializable=True, max_staleness=1.5))
     show(await topics.publish("a", "a", headers={"a": "b"}, guard=lock))

@@ -589,6 +589,9 @@ def use_groups(groups: Groups, session: Session) -> None:
 def use_topics(topics: Topics, lock: Lock) -> None:
     show(topics.create("a", max_age=1.5, max_messages=1, max_bytes=1))
     show(topics.delete("a"))
+    show(topics.set_rule("a.>", max_age=60, max_messages=5, max_bytes=None, max_idle=60))
+    show(topics.rules(revision=1))
+    show(topics.delete_rule("a.>"))
     show(topics.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(topics.list(pattern="a", revision=1, serializable=True, max_staleness=1.5))
     show(topics.publish("a", "a", headers={"a": "b"}, guard=lock))

@@ -160,11 +160,27 @@ class HoldingGroup:
         sequence = topics.sequence_of(message.key)
         if self._txn.get(records.key("held", *self._place, sequence)) is not None:
             return True
+        return self._is_unread(message) and is_selected(message, self._group.headers)
+
+    def holds_any(self, last: KeyValue, is_indexed: bool) -> bool:
+        """Return whether the group may have yet to handle any message of the topic.
+
+        Args:
+            last: The topic's last message.
+            is_indexed: Whether every message of the namespace has been queued for its groups.
+        """
+        if self._txn.scan(*records.all_of("held", *self._place), limit=1):
+            return True
+        if self._group.headers and is_indexed and records.is_surveyed(self._group, self._topic):
+            # The cursor stays behind unwanted messages, so only the index can tell.
+            _, place = records.read_cursor(self._txn, records.key("cursor", *self._place))
+            return place is not None
+        return self._is_unread(last)
+
+    def _is_unread(self, message: KeyValue) -> bool:
         if self._next:
-            is_new = sequence >= self._next
-        else:
-            is_new = records.is_after_start(self._group, message)
-        return is_new and is_selected(message, self._group.headers)
+            return topics.sequence_of(message.key) >= self._next
+        return records.is_after_start(self._group, message)
 
 
 def holding_groups(txn: DomainTxn, namespace: str, topic: str) -> list[HoldingGroup]:

@@ -1,0 +1,52 @@
+"""Deletes a topic, and later forgets the record that remembers its last sequence. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from coordinator.domains.topics import leftovers, message_ids, model, retention
+from coordinator.domains.topics.consumers import deleted_topics
+from coordinator.domains.topics.model import SLICE_PAUSE_MS, TopicRecord
+from coordinator.domains.topics.planned import records as planned_records
+from coordinator.wire import features
+
+if TYPE_CHECKING:
+    from coordinator.state.domain import DomainTxn
+
+DELETED_KEPT_MS = 86_400_000
+"""How long a deleted topic's last sequence is remembered."""
+DELETED_KEPT_BELOW_PERCENT: Final = 50
+"""From this share of a limit on, it is not remembered, because no user can free that space."""
+LEFTOVERS: Final = {"planned": planned_records.remove, "recent": message_ids.forget}
+"""The function that deletes each kind of record that a deleted topic leaves behind."""
+
+
+def delete(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+    """Delete a topic. Its messages count as gone at once, and are deleted in slices."""
+    record.is_deleted = True
+    record.marks = []
+    message_ids.stop_aging(txn, namespace, topic)
+    leftovers.remove(txn, namespace, topic, LEFTOVERS)
+    retention.drop_up_to(txn, namespace, topic, record, sequence=None)
+    txn.cancel_timer(model.timer_key("age", namespace, topic))
+    model.write_topic(txn, namespace, topic, record)
+    _schedule_forgetting(txn, namespace, topic)
+
+
+def _schedule_forgetting(txn: DomainTxn, namespace: str, topic: str) -> None:
+    """Start the timer that deletes the record of a deleted topic."""
+    is_space_short = txn.format >= features.EARLY_FORGETTING and txn.uses_allowance(
+        namespace, DELETED_KEPT_BELOW_PERCENT
+    )
+    kept_ms = SLICE_PAUSE_MS if is_space_short else DELETED_KEPT_MS
+    txn.set_timer(model.timer_key("forget", namespace, topic), kept_ms)
+
+
+def forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+    """Delete the record of a deleted topic, and make new topics start above its sequences."""
+    txn.delete(model.topic_key(namespace, topic))
+    deleted_topics.on_forget(txn, namespace, topic, record)
+    key, used = model.floor_key(namespace), record.first_sequence - 1
+    floor = txn.get(key)
+    if used > (0 if floor is None else model.decode_floor(floor.value)):
+        txn.put(key, model.encode(used))
