@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
     from ..protocol.requests import BaseRequest
 
+    _ListTopics = Callable[[topics.TopicList], Awaitable[topics.TopicListResult]]
+
 BUFFER_BYTES_MAX: Final = 16 << 20
 """The size of the unread messages above which the server is told to stop sending."""
 POSITIONS_BYTES_MAX: Final = 16 << 10
@@ -41,7 +43,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         fatal_gap: The gap that ended the stream, if any.
         member_features: Returns the features of the connected member.
         reopen: Cancels the request and sends it again, which withdraws the server's credit.
-        list_topics: Returns the matching topics that exist.
+        list_topics: Requests a page of the topics that exist.
     """
 
     def __init__(
@@ -59,7 +61,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self.fatal_gap: topics.TopicGap | None = None
         self.member_features: Callable[[], Collection[str]] = tuple
         self.reopen: Callable[[], None] | None = None
-        self.list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]] | None = None
+        self.list_topics: _ListTopics | None = None
         self.positions: dict[str, int] = dict(body.after)
         self._positions_max = len(body.after) + POSITIONS_UNCHECKED_MAX
         self._pruning: asyncio.Task[None] | None = None
@@ -124,6 +126,9 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         else:
             start_revision = 0
         if seen >= start_revision and seen > self.seen_revision:
+            if self._start == topics.LAST and not self.seen_revision:
+                # The initial messages have just shown that their topics exist.
+                self._positions_max = max(2 * len(self.positions), self._positions_max)
             self.seen_revision = seen
             if len(self.positions) > self._positions_max:
                 self._start_pruning()
@@ -135,15 +140,30 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self._pruning = asyncio.create_task(self._prune(self.list_topics, dict(self.positions)))
         self._pruning.add_done_callback(log_crash)
 
-    async def _prune(
-        self, list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]], covered: dict[str, int]
-    ) -> None:
+    async def _find_deleted(self, list_topics: _ListTopics, names: Collection[str]) -> set[str]:
+        """Return the topics among ``names`` that are gone; none if more topics than that exist.
+
+        A longer list would cost more than the positions that it could save.
+        """
+        request = topics.TopicList(
+            self.body.namespace, self.body.pattern, limit=POSITIONS_UNCHECKED_MAX
+        )
+        existing: set[str] = set()
+        while len(existing) < len(names):
+            page = await list_topics(request)
+            existing.update(each.topic for each in page.topics)
+            if not page.next:
+                return set(names) - existing
+            request = msgspec.structs.replace(request, page=page.next)
+        return set()
+
+    async def _prune(self, list_topics: _ListTopics, covered: dict[str, int]) -> None:
         """Drop the ``covered`` positions whose topics are gone, which no item announces."""
         try:
-            kept = {each.topic for each in await list_topics()}.union(self.body.after)
+            deleted = await self._find_deleted(list_topics, covered)
         except CoordinatorError:
-            kept = set(covered)
-        for topic in covered.keys() - kept:
+            deleted = set()
+        for topic in deleted.difference(self.body.after):
             if self.positions.get(topic) == covered[topic]:
                 del self.positions[topic]
                 self._has_pruned = True

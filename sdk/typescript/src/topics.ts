@@ -193,6 +193,10 @@ class Subscription implements Source<"topics.subscribe", Message> {
     if (this.#start === "revision" || this.#start === "last") first = this.#position;
     else if (this.#start === "time" && this.#givenTopics.length) first = this.#readyRevision;
     if (seen < first || seen <= this.#seenRevision) return;
+    if (this.#start === "last" && !this.#seenRevision) {
+      // The initial messages have just shown that their topics exist.
+      this.#positionsMax = Math.max(2 * this.#positions.size, this.#positionsMax);
+    }
     this.#seenRevision = seen;
     // The item's own messages are not recorded yet, so this revision covers all positions.
     if (this.#positions.size > this.#positionsMax) void this.#prune();
@@ -202,7 +206,7 @@ class Subscription implements Source<"topics.subscribe", Message> {
   async #prune(): Promise<void> {
     const gone = new Map(this.#positions);
     this.#positionsMax = Infinity;
-    const kept = await this.#listTopics().catch(ignore);
+    const kept = await this.#listTopics(gone.size).catch(ignore);
     if (kept) {
       for (const topic of [...kept, ...this.#givenTopics]) gone.delete(topic);
       for (const [topic, sequence] of gone) {
@@ -215,12 +219,15 @@ class Subscription implements Source<"topics.subscribe", Message> {
     this.#positionsMax = Math.max(2 * this.#positions.size, POSITIONS_UNCHECKED_MAX);
   }
 
-  async #listTopics(): Promise<string[]> {
+  /** List the matching topics, but give up beyond `countMax`: that would cost more than the positions it could save. */
+  async #listTopics(countMax: number): Promise<string[] | undefined> {
     const { namespace, pattern } = this.#fixed;
+    const limit = POSITIONS_UNCHECKED_MAX;
     const names: string[] = [];
     let page = "";
     do {
-      const result = await this.#connection.call("topics.list", { namespace, pattern, page });
+      if (names.length >= countMax) return undefined;
+      const result = await this.#connection.call("topics.list", { namespace, pattern, page, limit });
       for (const { topic } of result.topics) names.push(topic);
       page = result.next;
     } while (page);

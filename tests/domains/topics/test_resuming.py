@@ -16,6 +16,8 @@ from coordinator_sdk.protocol.topics import (
     TopicDelete,
     TopicGap,
     TopicInfo,
+    TopicList,
+    TopicListResult,
     TopicMessage,
     TopicSubscribe,
 )
@@ -95,8 +97,8 @@ def test_messages_removed_during_a_break_are_a_gap(bench: Bench, start: dict[str
 async def test_dropped_positions_cause_no_gap_and_no_repetition(start: dict[str, Any]) -> None:
     """The cluster still remembers the deleted topics when the subscriber resumes without them."""
 
-    async def list_topics() -> list[TopicInfo]:
-        return []
+    async def list_topics(request: TopicList) -> TopicListResult:
+        return TopicListResult([])
 
     bench = Bench()
     subscriber = Subscriber(bench, **start)
@@ -114,6 +116,30 @@ async def test_dropped_positions_cause_no_gap_and_no_repetition(start: dict[str,
     subscriber.receive()
     assert subscriber.gaps == []
     assert [message.topic for message in subscriber.messages] == [*names, names[0]]
+
+
+@pytest.mark.parametrize(("start", "listed"), [("earliest", 2), ("last", 0)])
+async def test_a_subscription_lists_no_more_topics_than_it_has_positions(
+    start: str, listed: int
+) -> None:
+    """The search for deleted topics gives up on a long list, and then drops nothing."""
+    pages: list[str] = []
+
+    async def list_topics(request: TopicList) -> TopicListResult:
+        pages.append(request.page)
+        names = [f"idle.{len(pages)}.{number}" for number in range(request.limit)]
+        infos = [TopicInfo(NS, name, Retention()) for name in names]
+        return TopicListResult(infos, names[-1] if len(pages) < 10 else "")
+
+    bench = Bench()
+    count = POSITIONS_UNCHECKED_MAX + 20
+    for number in range(count):
+        bench.publish(f"topic{number}")
+    subscriber = Subscriber(bench, start=start)
+    subscriber.stream.list_topics = list_topics
+    subscriber.receive()
+    await asyncio.sleep(0)
+    assert (len(pages), len(subscriber.stream.positions)) == (listed, count)
 
 
 def test_an_older_member_is_sent_every_position(bench: Bench) -> None:
