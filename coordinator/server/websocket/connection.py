@@ -48,6 +48,7 @@ from coordinator.server.websocket.large_changes import ConnectionLargeChanges
 from coordinator.server.websocket.named import NamedCodec
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
 from coordinator.server.websocket.pieces import WHOLE_BYTES, split
+from coordinator.server.websocket.slow_links import RECEIPT_SECONDS, TEXT_PARTS, text_parts
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
@@ -115,7 +116,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._decode = serving.decoders[JSON.name].decode_timed
         self._buffer = bytearray()
         self._fragments: list[bytes] | None = None
-        self._silence_s = self._stalled_s = 0.0
+        self._silence_s = self._stalled_s = self._receipt_at = 0.0
         self._stalled_bytes = self._queued_bytes = self._control_frames = 0
         self._sent_members_version = 0
         """The membership version last sent to the client; -1 forces a frame."""
@@ -350,6 +351,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._buffer or self._fragments or self._has_partial_message:
             held = 0 if self._has_undecoded else len(self._buffer)
             held += sum(map(len, self._fragments or ()))
+            if used or not self._has_partial_message:
+                self._receipt_at = self._loop.time() + RECEIPT_SECONDS
+            elif self._is_greeted and self._loop.time() >= self._receipt_at:
+                self._receipt_at = self._loop.time() + RECEIPT_SECONDS
+                self.node.soon(self.announce)  # The client's pings wait behind this message.
             self._has_partial_message = held > 0
             self._serving.partial_requests.hold(self, self._address, held)
         if self._has_undecoded or had_undecoded:
@@ -739,6 +745,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             head = frame_head(self._first_byte, len(body))
         else:
             messages = self.named.messages(header_of(self), items)
+            if self.greeting is not None and TEXT_PARTS in self.greeting.features:
+                messages = [part for each in messages for part in text_parts(each)]
             head = b""
             body = b"".join([frame_head(self._first_byte, len(each)) + each for each in messages])
         transport = self.transport

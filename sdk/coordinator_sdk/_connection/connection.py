@@ -42,6 +42,8 @@ __all__ = ["ClusterConnection", "now"]
 T = TypeVar("T")
 _log = logging.getLogger("coordinator_sdk")
 
+SLOW_MESSAGE_SECONDS = 0.25
+"""A message that takes longer to arrive shows that calls wait for the link, not for the member."""
 TICK_SECONDS = 0.25
 """The precision of timeouts; an idle client has no tick."""
 POLL_SECONDS = 1.0
@@ -275,6 +277,12 @@ class ClusterConnection(LoopBound):
             self._on_crash(crash)
             raise ConnectionLost("the client could not process a message") from crash
 
+    def _on_progress(self, seconds: float) -> None:
+        at = now()
+        self.heartbeat.heard(at)
+        if seconds >= SLOW_MESSAGE_SECONDS:
+            self.conversation.note_slow_transfer(at)
+
     def _receive(self, data: memoryview | bytes) -> None:
         at = now()
         self.heartbeat.heard(at)
@@ -282,6 +290,8 @@ class ClusterConnection(LoopBound):
             header, items = MSGPACK.decode_frame(data)
         except DECODE_ERRORS as error:
             raise ConnectionLost(f"the server sent invalid data: {error}") from None
+        if not items:  # This is how a member confirms that an upload is still arriving.
+            self.conversation.note_slow_transfer(at)
         self.conversation.receive(header, items, at)
         if header.leaderless_ms or self._leader_search.since or self.conversation.is_forgotten:
             self._track_leader(header.leaderless_ms, at)
@@ -556,6 +566,7 @@ class ClusterConnection(LoopBound):
     def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
         """Start using the socket of a successful attempt."""
         self._socket = socket
+        socket.on_progress = self._on_progress
         try:
             self._resume(result)
         except Exception as crash:

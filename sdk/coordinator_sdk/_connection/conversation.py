@@ -118,7 +118,8 @@ class Conversation:
         self.window_max = self._window_granted = WINDOW_CHANGES_MAX
         self._policy = policy
         self._random = random
-        self._greeted_at = 0.0
+        self._unhindered_since = 0.0
+        """When the greeting or the last slow transfer ended; until then, no call is stuck."""
         self._next_id = self._taken_from = 1
         """The next unused id, and the first new id of the last frame."""
         self._first_id = 0
@@ -531,7 +532,7 @@ class Conversation:
         if self.is_registered:
             self.client = result.client
         self.greeted = True
-        self._greeted_at = now
+        self._unhindered_since = now
         self._to_resend.clear()  # refilled below, in the order of the ids
         self.reauth.take()  # likewise
         self._delayed = [(at, call) for at, call in self._delayed if not call.id]
@@ -645,12 +646,16 @@ class Conversation:
         """Whether a change that was sent has neither been answered nor refused."""
         return any(call.mode == CHANGE and not call.refusal for call in self._calls.values())
 
+    def note_slow_transfer(self, now: float) -> None:
+        """Record that the link is busy with a large message, which another member would restart."""
+        self._unhindered_since = now
+
     def stuck(self, now: float) -> bool:
         """Whether the member has left calls unanswered for too long; counts a move for each."""
         is_stuck = False
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
-            if call.mode != NO_RETRY and now - max(call.sent_at, self._greeted_at) >= limit:
+            if call.mode != NO_RETRY and now - max(call.sent_at, self._unhindered_since) >= limit:
                 call.moves += 1
                 is_stuck = True
         return is_stuck

@@ -3,7 +3,7 @@
 Pure: time is an argument. A heartbeat is due when a lease needs renewal, when a local copy needs
 confirmation, or when the member has been silent for a while. Whichever comes first takes along the
 renewals that could not wait for the next one, so an idle client sends a single frame per interval.
-Any frame from the member shows that it is alive, so a ping is sent only if there is nothing else to
+Any data from the member shows that it is alive, so a ping is sent only if there is nothing else to
 ask, or if the answer is late.
 """
 
@@ -56,7 +56,7 @@ class Heartbeat:
 
     Attributes:
         pollers: The pollers; after adding one, make sure that the connection's timer is set.
-        heard_at: When the member sent its last frame.
+        heard_at: When the member's last frame, or a part of one, arrived.
         is_indirect: Whether the connection seems to lead through a load balancer.
     """
 

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 MESSAGE_BYTES_MAX = 2 * 1024 * 1024 * 1024
 """Current members split large items into parts; older ones may send this much in one message."""
 _NOT_HTTP = "the server's response is not HTTP"
+UNHEARD_SECONDS_MAX = 5.0
+"""A client that only receives sends a pong this often, as a download delays the member's pings."""
 _HEAD_BYTES_MAX = 65_536
 _TLS_ALERT = 0x15  # the first byte of a TLS alert record
 
@@ -52,6 +54,7 @@ class WebSocket(asyncio.Protocol):
     Attributes:
         endpoint: Where it leads.
         on_message: Receives each message.
+        on_progress: Called when more of a message arrives, with the seconds since it began.
         opened: Done when the handshake has ended; has an exception if it failed.
         lost: Gets the reason when the connection has ended.
         can_send: Whether the transport accepts more data right now.
@@ -74,6 +77,9 @@ class WebSocket(asyncio.Protocol):
         )
         self.endpoint = endpoint
         self.on_message = on_message
+        self.on_progress: Callable[[float], None] = _ignore
+        self._partial_since: float | None = None
+        self._sent_at = 0.0
         self._on_lost = on_lost
         self._on_writable = on_writable
         self._transport: asyncio.Transport | None = None
@@ -271,7 +277,8 @@ class WebSocket(asyncio.Protocol):
         core.receive_data(data)
         # The core starts to close after a close frame, and after a frame that it rejects.
         is_rejected = core.state is not state
-        for frame in cast("list[Frame]", core.events_received()):
+        frames = cast("list[Frame]", core.events_received())
+        for frame in frames:
             if frame.opcode is Opcode.BINARY and frame.fin:
                 self.on_message(memoryview(frame.data))
             elif frame.opcode in (Opcode.BINARY, Opcode.CONT):
@@ -284,6 +291,21 @@ class WebSocket(asyncio.Protocol):
         if is_rejected:
             core.receive_eof()  # The core gives its reason only once it is closed.
             raise ConnectionLost(f"the server sent an invalid WebSocket frame ({core.close_exc})")
+        if core.state is State.OPEN:
+            self._note_progress(is_partial=not frames or bool(self._fragments))
+
+    def _note_progress(self, *, is_partial: bool) -> None:
+        """Keep both ends from mistaking a slow download for silence."""
+        at = now()
+        if is_partial:
+            if self._partial_since is None:
+                self._partial_since = at
+            self.on_progress(at - self._partial_since)
+        else:
+            self._partial_since = None
+        if at - self._sent_at > UNHEARD_SECONDS_MAX and self.can_send:
+            self._core.send_pong(b"")
+            self._write_core()
 
     def _add_fragment(self, frame: Frame) -> None:
         self._fragments.append(bytes(frame.data))
@@ -297,11 +319,12 @@ class WebSocket(asyncio.Protocol):
             return
         for data in self._core.data_to_send():
             if data:
+                self._sent_at = now()
                 self._transport.write(data)
             else:
                 self._transport.close()
                 return
 
 
-def _ignore(error: Exception) -> None:
-    """Replaces ``on_lost`` after its first call."""
+def _ignore(argument: object) -> None:
+    """Stands in for a callback that is not needed."""

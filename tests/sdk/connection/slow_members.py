@@ -107,6 +107,9 @@ class Transport:
                 self._member.delay, self._deliver, self._model.frame(items)
             )
 
+    def write(self, data: bytes) -> None:
+        """Drop a control frame; messages go through `send`."""
+
     def _deliver(self, frame: bytes) -> None:
         if not self._is_closed:
             self._socket.data_received(frame_head(0x82, len(frame)) + frame)

@@ -237,6 +237,27 @@ async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
 
 
 @pytest.mark.production
+async def test_a_stream_outlasts_failed_requests_for_the_next_token(guarded: FakeServer) -> None:
+    """The client returns with an expired token while the issuer is down."""
+    gate = gate_of(guarded)
+    gate.tokens = {"first": "ada"}
+    failures: list[Exception] = []
+
+    async def fetch() -> str:
+        if failures:
+            raise failures.pop()
+        return next(iter(gate.tokens))
+
+    async with Client(guarded.url, auth=Token(fetch)) as client, client.kv.watch("a") as watch:
+        gate.tokens = {"second": "ada"}
+        failures += [OSError("502")] * 3
+        client._link.abort(ConnectionError())
+        written = await client.kv.put("a")
+        assert (await anext(watch)).revision == written.revision
+        assert not failures
+
+
+@pytest.mark.production
 async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
     """A key is sent on every connection and needs no renewal."""
     gate_of(guarded).tokens["ck_1_s"] = "ada"

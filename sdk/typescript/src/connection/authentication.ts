@@ -13,7 +13,10 @@ const PATIENCE_MAX_MS = 10_000;
 
 /** Without any of these, a browser's cookie or certificate identifies the user. */
 export interface Credentials {
-  /** A token or an API key, or a function that returns a fresh one; it is called before the last expires. */
+  /**
+   * A token or an API key, or a function that returns a fresh one; it is called before the last expires.
+   * A function that throws is called again, so throw if the request for a token fails.
+   */
   token?: string | (() => string | Promise<string>) | undefined;
   /** The user to log in as, with `password`. The client logs in again before its token expires. */
   user?: string | undefined;

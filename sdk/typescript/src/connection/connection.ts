@@ -24,6 +24,10 @@ const TICK_MS = 100;
 const CALL_TIMEOUT_MS = 30_000;
 /** How long a member may be silent; it is pinged after half of that. */
 const SILENCE_MS = 6000;
+/** A client that only receives sends a ping this often, as a download delays the member's pings. */
+const UNHEARD_MS = 5000;
+/** A message that takes longer to arrive shows that calls wait for the link, not for the member. */
+const SLOW_MESSAGE_MS = 250;
 /** If a cookie is refused this soon after the greeting, reconnecting will not help. */
 const COOKIE_RETRY_MS = 1000;
 /** What a member allows a message beyond the largest request in base64. */
@@ -403,12 +407,19 @@ export class Connection {
 
     if (message.type === "result") this.#conversation.onResult(message.id, message.result, message.revision);
     else if (message.type === "item") this.#conversation.onItem(message.id, message.item);
+    // This is how a member confirms that an upload is still arriving.
+    else if (message.type === "header") this.#conversation.slowTransferAt = now();
     else if (message.type === "error" && message.id !== null) {
       const { code, message: text, details } = message.error;
       this.#onError(message.id, new CoordinatorError(code, text, details));
     }
     if (line === this.#line && previous) this.#onHeaderChange(previous, header);
     this.#flushSoon();
+  }
+
+  #onProgress(elapsedMs: number): void {
+    this.#heardAt = performance.now();
+    if (elapsedMs >= SLOW_MESSAGE_MS) this.#conversation.slowTransferAt = now();
   }
 
   #onError(id: number, error: CoordinatorError): void {
@@ -470,6 +481,8 @@ export class Connection {
     } else if (time - this.#heardAt > limit) {
       this.#pingedAt = time;
       this.#sendNow(this.#line, "ping", {}).catch(ignore);
+    } else if (this.#line.socket && time - this.#line.socket.sentAt > UNHEARD_MS) {
+      this.#sendNow(this.#line, "ping", {}).catch(ignore);
     }
   }
 
@@ -494,7 +507,7 @@ export class Connection {
 
   #greeting(): Params<"hello"> {
     const agent = this.#options.agent ?? "coordinator-sdk TypeScript";
-    return { client: this.#client, cluster: this.#cluster, agent, features: ["alone", "grants"] };
+    return { client: this.#client, cluster: this.#cluster, agent, features: ["alone", "grants", "text_parts"] };
   }
 
   #connectAfter(pauseMs?: number, isReachable?: boolean): void {
@@ -528,6 +541,7 @@ export class Connection {
   #onGreeted(line: Line, hello: Result<"hello">): void {
     line.onMessage = (message) => this.#onMessage(message);
     line.onFailure = (error) => this.#onLost(error);
+    if (line.socket) line.socket.onProgress = (elapsedMs) => this.#onProgress(elapsedMs);
     this.#line = line;
     this.#header = line.header;
     this.#hello = hello;

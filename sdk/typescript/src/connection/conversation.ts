@@ -111,6 +111,8 @@ export class Call {
 }
 
 export class Conversation {
+  /** When the link was last busy with a large message, which another member would restart. */
+  slowTransferAt = -Infinity;
   /** Whether the cluster has forgotten this client, which must greet again before its next change. */
   isForgotten = false;
   #nextId = 1;
@@ -310,7 +312,7 @@ export class Conversation {
     let isStuck = false;
     for (const call of this.#byId.values()) {
       const limit = STUCK_MS * 2 ** Math.min(call.moves, STUCK_DOUBLINGS_MAX);
-      if (call.isSent && call.request.mode !== "once" && time - call.sentAt >= limit) {
+      if (call.isSent && call.request.mode !== "once" && time - Math.max(call.sentAt, this.slowTransferAt) >= limit) {
         call.moves++;
         isStuck = true;
       }

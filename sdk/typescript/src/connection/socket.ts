@@ -17,6 +17,13 @@ export interface SocketHandlers {
 }
 
 export class Socket {
+  /** Called when a part of a large message arrives, with the time since its first part. */
+  onProgress: (elapsedMs: number) => void = ignore;
+  /** When the last message was sent, as a time of `performance.now`. */
+  sentAt = 0;
+  /** The parts of a large message that have arrived so far. */
+  #partial = "";
+  #partialSince = 0;
   readonly #socket: WebSocket;
   readonly #transport = new Transport();
 
@@ -34,7 +41,10 @@ export class Socket {
     socket.onclose = (event) => fail(event.reason || "the connection was closed");
     socket.onerror = (event) => fail(this.#transport.failure || (event as ErrorEvent).message || "the connection failed");
     socket.onmessage = (event) => {
-      const message = parse(event.data);
+      const text = String(event.data);
+      if (text.startsWith("+")) return this.#addPart(text.slice(1));
+      const message = parse(text.startsWith("=") ? this.#partial + text.slice(1) : text);
+      this.#partial = "";
       if (message) handlers.received(message);
       else fail("the server sent a message that does not conform to the protocol");
     };
@@ -46,6 +56,7 @@ export class Socket {
   }
 
   send(text: string): void {
+    this.sentAt = performance.now();
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(text);
   }
 
@@ -64,11 +75,17 @@ export class Socket {
     socket.onclose = () => clearTimeout(timer);
     socket.close();
   }
+
+  #addPart(part: string): void {
+    if (!this.#partial) this.#partialSince = performance.now();
+    this.#partial += part;
+    this.onProgress(performance.now() - this.#partialSince);
+  }
 }
 
-function parse(data: unknown): ServerMessage | undefined {
+function parse(text: string): ServerMessage | undefined {
   try {
-    const message = JSON.parse(data as string) as ServerMessage;
+    const message = JSON.parse(text) as ServerMessage;
     return message.header ? message : undefined;
   } catch {
     return undefined;
