@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import time
@@ -57,6 +58,12 @@ def consul_program(folder: Path) -> Program:
     """Find Consul: the one that ``BENCH_CONSUL`` names, or conda-forge's."""
     program = Path(os.environ.get("BENCH_CONSUL", folder / "consul" / "bin" / "consul"))
     return Program((str(program),), {"CHECKPOINT_DISABLE": "1"}, _absent(program))
+
+
+def nats_program(folder: Path) -> Program:
+    """Find NATS: the one that ``BENCH_NATS`` names, or Debian's."""
+    program = Path(os.environ.get("BENCH_NATS", folder / "nats" / "usr" / "sbin" / "nats-server"))
+    return Program((str(program),), {}, _absent(program))
 
 
 def redis_program(folder: Path) -> Program:
@@ -112,30 +119,36 @@ class PeerProcesses:
     def start(self, leads: Callable[[int], bool]) -> None:
         """Start all, and wait until one of them leads."""
         try:
-            self._start(leads)
+            self._processes = [self._spawn(command) for command in self._commands]
+            self.port = self._wait_for(leads, self.ports)
         except BaseException:
             self.kill()
             raise
 
-    def _start(self, leads: Callable[[int], bool]) -> None:
-        environment = {**os.environ, **self._program.environment}
-        self._processes = [
-            subprocess.Popen(
-                [*self._program.command, *command],
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-            )
-            for command in self._commands
-        ]
+    def restart(self, index: int, is_ready: Callable[[int], bool]) -> None:
+        """Stop one process gracefully, start it again, and wait until its port is ready."""
+        self._processes[index].send_signal(signal.SIGINT)
+        self._processes[index].wait(START_SECONDS)
+        self._processes[index] = self._spawn(self._commands[index])
+        self._wait_for(is_ready, [self.ports[index]])
+
+    def _spawn(self, command: tuple[str, ...]) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(
+            [*self._program.command, *command],
+            env={**os.environ, **self._program.environment},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
+
+    def _wait_for(self, condition: Callable[[int], bool], ports: list[int]) -> int:
+        """Return the first port that meets a condition."""
         deadline = time.monotonic() + START_SECONDS
         while True:
-            for port in self.ports:
+            for port in ports:
                 with contextlib.suppress(OSError, ValueError, KeyError):
-                    if leads(port):
-                        self.port = port
-                        return
+                    if condition(port):
+                        return port
             if any(process.poll() is not None for process in self._processes):
                 raise ServerBroken(f"{self._program.command[0]} ended by itself")
             if time.monotonic() > deadline:

@@ -1,0 +1,1 @@
+"""Subscribers at scale, compared with NATS JetStream: `make bench NAME=subscribers`."""

@@ -1,0 +1,101 @@
+"""``python -m tests.bench.subscribers [SCENARIO...] [--check]``: measure subscribers beside NATS.
+
+Unless ``--divide`` is given, each result replaces its predecessor in results.json, from which the
+figures in docs/performance.md are written.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import sys
+import tempfile
+import time
+from functools import partial
+from pathlib import Path
+
+from coordinator_sdk import __version__
+from tests.bench.measure import machine_facts
+from tests.bench.peers.servers import Program, nats_program
+from tests.bench.report import ROOT, replaced
+from tests.bench.subscribers.goals import missed_goals
+from tests.bench.subscribers.page import PAGE, RECORDED, recorded, section
+from tests.bench.subscribers.scenarios import SCENARIOS, SIZES, Result
+from tests.bench.subscribers.systems import running_nats, running_ours
+from tests.drill.fleet.commands import note
+
+SCRATCH = ROOT / "bench-results"
+SYSTEMS = ("ours", "nats")
+TRIAL_TIME_SCALE = 0.2
+SCENARIO_SECONDS_MAX = 900
+
+
+def measure(scenario: str, system: str, nats: Program, divide: int) -> Result:
+    """Run one scenario on new servers of one system."""
+    began, size = time.time(), SIZES[scenario] // divide
+    SCRATCH.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=SCRATCH, prefix="run-") as name:
+        scratch, is_ours = Path(name), system == "ours"
+        start = partial(running_ours, scratch) if is_ours else partial(running_nats, nats, scratch)
+        run = SCENARIOS[scenario](start, size, 1 if divide == 1 else TRIAL_TIME_SCALE)
+        return {
+            "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
+            "machine": machine_facts(scratch),
+            "version": __version__ if is_ours else nats.version(),
+            "size": size,
+            **asyncio.run(asyncio.wait_for(run, SCENARIO_SECONDS_MAX)),
+            "seconds": round(time.time() - began, 1),
+        }
+
+
+def record(scenario: str, system: str, result: Result) -> dict[str, Result]:
+    """Merge a result into the recorded ones; return those of its scenario."""
+    results = recorded()
+    results.setdefault(scenario, {})[system] = result
+    RECORDED.write_text(json.dumps(results, indent=2) + "\n")
+    write_page()
+    return results[scenario]
+
+
+def write_page() -> None:
+    """Write the recorded results into the performance page."""
+    PAGE.write_text(replaced(PAGE.read_text(), section(recorded())))
+
+
+def main(argv: list[str]) -> int:
+    """Measure, print, and rewrite the page."""
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.subscribers", description=__doc__)
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
+    parser.add_argument("--check", action="store_true", help="exit 1 if a goal is missed")
+    parser.add_argument("--only", choices=SYSTEMS, help="measure only one system")
+    parser.add_argument("--divide", type=int, default=1, help="divide all sizes, for a short trial")
+    parser.add_argument("--page", action="store_true", help="only rewrite the page")
+    parser.add_argument("--peers", type=Path, default=ROOT / ".data" / "bench-peers")
+    arguments = parser.parse_args(argv)
+    if unknown := set(arguments.scenarios) - set(SCENARIOS):
+        parser.error(f"there is no scenario {min(unknown)}")
+    if arguments.page:
+        write_page()
+        return 0
+    systems = [arguments.only] if arguments.only else SYSTEMS
+    nats = nats_program(arguments.peers)
+    if "nats" in systems and nats.missing:
+        parser.error(f"NATS is missing: run `sh tools/bench_peers.sh {arguments.peers} nats`")
+    results, missed = {}, []
+    for scenario in arguments.scenarios or SCENARIOS:
+        sides = {}
+        for system in systems:
+            sides[system] = measure(scenario, system, nats, arguments.divide)
+            note(f"{scenario}, {system}: {sides[system]}")
+            if arguments.divide == 1:
+                sides = record(scenario, system, sides[system])
+        results[scenario] = sides
+        if "ours" in systems:
+            missed += [f"MISSED: {scenario}: {goal}" for goal in missed_goals(scenario, sides)]
+    print(section(results), *missed, sep="\n")
+    return 1 if missed and arguments.check else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,117 @@
+"""One process of subscribers of either system, which notes when each message arrives."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import Counter
+from typing import Any
+
+from coordinator_sdk import TLS, Client, Token
+from coordinator_sdk.errors import CoordinatorError
+from coordinator_sdk.topics import Subscription
+from coordinator_sdk.trust import dialling_context
+from tests.bench.subscribers.nats import NatsClient
+from tests.drill.fleet.commands import Share, serve
+
+ARRIVALS_PER_ANSWER = 1000
+CONNECT_SECONDS = 60.0
+
+
+class Subscribers(Share):
+    """Clients with a connection each. Subclasses connect them to a system."""
+
+    def __init__(self, index: int, processes: int) -> None:
+        super().__init__(index, processes)
+        self.clients: dict[int, Any] = {}
+        self.tokens: list[str] = []
+        self._patterns: list[list[str]] = []
+        self._arrivals: list[tuple[int, float]] = []
+
+    async def plan(self, patterns: list[list[str]], tokens: list[str]) -> None:
+        """Set the subscriptions and the token of each client."""
+        self._patterns, self.tokens = patterns, tokens
+
+    async def add(self, number: int) -> None:
+        client = self.clients[number] = await self.connect(number)
+        patterns = self._patterns[number]
+        await self.for_each(range(len(patterns)), lambda n: self.subscribe(client, patterns[n]))
+
+    async def connect(self, number: int) -> Any:
+        """Return a new client."""
+        raise NotImplementedError
+
+    async def subscribe(self, client: Any, pattern: str) -> None:
+        """Pass the new messages of a pattern to `received`."""
+        raise NotImplementedError
+
+    def received(self, payload: bytes) -> None:
+        """Note an arrival. All processes of a machine share the monotonic clock."""
+        self._arrivals.append((int(payload), time.monotonic()))
+
+    async def arrivals(self) -> list[tuple[int, float]]:
+        """Hand over the oldest arrivals, as many as fit into an answer."""
+        oldest = self._arrivals[:ARRIVALS_PER_ANSWER]
+        del self._arrivals[:ARRIVALS_PER_ANSWER]
+        return oldest
+
+    async def status(self) -> Counter[str]:
+        return self.counts + Counter(connected=sum(c.connected for c in self.clients.values()))
+
+
+class SdkSubscribers(Subscribers):
+    """SDK clients, which share their SSL context."""
+
+    def __init__(self, index: int, processes: int, ports: list[int], ca: str) -> None:
+        super().__init__(index, processes)
+        logging.disable()
+        self._urls = [f"https://127.0.0.1:{port}" for port in ports]
+        self._tls = TLS(ca=ca)
+        self._tls_contexts = Client(*self._urls, tls=self._tls)._link.tls_contexts
+
+    async def connect(self, number: int) -> Client:
+        # Like NATS clients, these start evenly spread and move only if their member fails.
+        first = number % len(self._urls)
+        client = Client(
+            *self._urls[first:],
+            *self._urls[:first],
+            tls=self._tls,
+            auth=Token(self.tokens[number]),
+            connect_timeout=CONNECT_SECONDS,
+            spread="none",
+        )
+        client._link.tls_contexts = self._tls_contexts
+        return await client.connect()
+
+    async def subscribe(self, client: Client, pattern: str) -> None:
+        self.spawn(self._read(await client.topics.subscribe(pattern).open()))
+
+    async def _read(self, subscription: Subscription) -> None:
+        try:
+            async for message in subscription:
+                self.received(message.payload)
+        except CoordinatorError as error:
+            self.counts[f"failed: {type(error).__name__}"] += 1
+
+
+class NatsSubscribers(Subscribers):
+    """NATS clients, with a consumer for each subscription."""
+
+    def __init__(self, index: int, processes: int, ports: list[int], ca: str) -> None:
+        super().__init__(index, processes)
+        self._ports = ports
+        self._context = dialling_context(ca)
+
+    async def connect(self, number: int) -> NatsClient:
+        return NatsClient(self._ports, self._context, self.received)
+
+    async def subscribe(self, client: NatsClient, pattern: str) -> None:
+        await client.subscribe(pattern)
+
+
+def _subscribers(system: str, **settings: Any) -> Subscribers:
+    return NatsSubscribers(**settings) if system == "nats" else SdkSubscribers(**settings)
+
+
+if __name__ == "__main__":
+    serve(_subscribers)

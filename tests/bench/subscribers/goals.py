@@ -1,0 +1,45 @@
+"""The goals of the scenarios."""
+
+from __future__ import annotations
+
+from tests.bench.subscribers.scenarios import LIVE_SECONDS_MAX, STAGES, Result
+
+TIMES_BEFORE_MAX = 1.2
+TIMES_NATS_MAX = 2
+GROWTH_MAX = 1.1
+"""Usage has leveled off if its peak is at most this multiple of its peak up to the middle stage."""
+
+
+def missed_goals(scenario: str, sides: dict[str, Result]) -> list[str]:
+    """Return the goals that Coordinator has missed in a scenario."""
+    ours = sides["ours"]
+    if scenario == "idle":
+        goals = {
+            "memory that levels off": _levels_off(ours["memory_mb"]),
+            "quota usage that levels off": _levels_off(ours["stored_mb"]),
+        }
+    else:
+        goals = {"no lost or repeated message": not (ours["lost"] or ours["repeated"])}
+        goals |= _user_goals(sides) if scenario == "users" else _reconnect_goals(ours)
+    return [goal for goal, is_met in goals.items() if not is_met]
+
+
+def _levels_off(peaks: list[float]) -> bool:
+    return max(peaks) <= GROWTH_MAX * max(peaks[: STAGES // 2 + 1])
+
+
+def _user_goals(sides: dict[str, Result]) -> dict[str, bool]:
+    goals = {"no lost lock": not sides["ours"]["locks_lost"]}
+    if "nats" in sides:
+        times = sides["ours"]["steady"]["p99_ms"] / sides["nats"]["steady"]["p99_ms"]
+        goals[f"a steady p99 within {TIMES_NATS_MAX} × that of NATS"] = times <= TIMES_NATS_MAX
+    return goals
+
+
+def _reconnect_goals(ours: Result) -> dict[str, bool]:
+    is_live = ours["live_s"] is not None and ours["live_s"] <= LIVE_SECONDS_MAX
+    goals = {f"live delivery within {LIVE_SECONDS_MAX:g} s": is_live}
+    for title, figure in (("median latency", "p50_ms"), ("CPU use", "server_percent")):
+        is_met = ours["after"][figure] <= TIMES_BEFORE_MAX * ours["before"][figure]
+        goals[f"{title} within {TIMES_BEFORE_MAX} × that before the outage"] = is_met
+    return goals

@@ -1,0 +1,152 @@
+"""The four scenarios, each of which runs on either system."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+import psutil
+
+from tests.bench.meter import cpu_seconds_of
+from tests.bench.subscribers import clients as subscribers
+from tests.bench.subscribers.link import Link
+from tests.bench.subscribers.systems import (
+    ALL_TOPICS,
+    BACKEND,
+    Ours,
+    Setup,
+    System,
+    topic_of,
+    user_of,
+)
+from tests.bench.subscribers.traffic import WRITES_PER_SECOND, Traffic
+from tests.drill.fleet.commands import ClientProcesses, client_processes, note
+from tests.support.production import certificate
+
+WARM_UP_SECONDS = 3.0
+STANDBY_SECONDS = 25.0
+"""The time within which SDK clients open their standby connections."""
+WINDOW_SECONDS = 10.0
+OUTAGE_SECONDS = 5.0
+LIVE_SECONDS_MAX = 2.0
+RECOVERY_SECONDS = 120.0
+IDLE_SECONDS = 2
+TOPICS_PER_WRITE = 100
+LOCKS = 10
+STAGES = 5
+
+Result = dict[str, Any]
+Start = Callable[[Setup], contextlib.AbstractAsyncContextManager[System]]
+
+
+async def wildcard(start: Start, size: int, time_scale: float) -> Result:
+    """Interrupt one subscription to all topics."""
+    return await _reconnect(start, size, [ALL_TOPICS], time_scale)
+
+
+async def relay(start: Start, size: int, time_scale: float) -> Result:
+    """Interrupt one connection that has a subscription for each topic."""
+    return await _reconnect(start, size, [topic_of(n) for n in range(size)], time_scale)
+
+
+async def _reconnect(start: Start, size: int, patterns: list[str], time_scale: float) -> Result:
+    with contextlib.closing(Link()) as link:
+        async with start(Setup(advertised_port=link.port)) as system:
+            await link.open(system.ports[0])
+            await _create_topics(system, size)
+            async with _subscribed(system, [link.port], {BACKEND: patterns}) as clients:
+                traffic = Traffic(system, clients, size)
+                async with traffic.flowing():
+                    await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+                    before = await traffic.measure(WINDOW_SECONDS * time_scale)
+                    note("the link goes down")
+                    restored, reconnected = await link.interrupt(OUTAGE_SECONDS * time_scale)
+                    await asyncio.sleep(LIVE_SECONDS_MAX * time_scale)
+                    await traffic.delivered()
+                    after = await traffic.measure(WINDOW_SECONDS * time_scale)
+    return {
+        "before": before,
+        "after": after,
+        "backoff_s": reconnected - restored,
+        "live_s": traffic.ledger.seconds_until_live(reconnected),
+        **traffic.ledger.counts(),
+    }
+
+
+async def users(start: Start, size: int, time_scale: float) -> Result:
+    """Restart three servers in turn, under end users who each have a connection and a topic."""
+    patterns = {user_of(number): [topic_of(number)] for number in range(size)}
+    async with start(Setup(members=3)) as system:
+        await _create_topics(system, size)
+        locks = []
+        if isinstance(system, Ours):
+            locks = [await system.client.locks.lock(f"l{n}").acquire() for n in range(LOCKS)]
+        async with _subscribed(system, system.ports, patterns) as clients:
+            if isinstance(system, Ours):
+                await asyncio.sleep(STANDBY_SECONDS * time_scale)
+            traffic = Traffic(system, clients, size)
+            async with traffic.flowing():
+                await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+                steady = await traffic.measure(WINDOW_SECONDS * time_scale)
+                note(f"steady: {steady}")
+                for index in range(len(system.ports)):
+                    await system.restart(index)
+                    await clients.until_all("connected", RECOVERY_SECONDS)
+                    note(f"server {index} has restarted: {dict(await clients.status())}")
+                await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+        return {
+            "steady": steady,
+            "slowest_s": max(traffic.ledger.delays(traffic.ledger.arrived)),
+            "locks_lost": sum(lock.lost.is_set() for lock in locks) if locks else None,
+            **traffic.ledger.counts(),
+        }
+
+
+async def idle(start: Start, size: int, time_scale: float) -> Result:
+    """Publish once to ever new topics, and note the peak usage in each stage of the run."""
+    memory, stored = [0.0] * STAGES, [0.0] * STAGES
+    async with start(Setup(idle_seconds=IDLE_SECONDS)) as system:
+        server, began = psutil.Process(system.pids()[0]), time.monotonic()
+        for write, batch in enumerate(_batches(size)):
+            await asyncio.sleep(began + time_scale * write / WRITES_PER_SECOND - time.monotonic())
+            await system.create(batch)
+            stage = STAGES * batch.start // size
+            if write % 10 == 0 or not memory[stage]:
+                memory[stage] = max(memory[stage], server.memory_info().rss / 1e6)
+                stored[stage] = max(stored[stage], await system.stored_bytes() / 1e6)
+        return {
+            "memory_mb": memory,
+            "stored_mb": stored,
+            "topics_per_s": size / (time.monotonic() - began),
+            "server_us_per_topic": 1e6 * cpu_seconds_of(server.pid) / size,
+        }
+
+
+def _batches(size: int) -> list[range]:
+    return [range(n, min(size, n + TOPICS_PER_WRITE)) for n in range(0, size, TOPICS_PER_WRITE)]
+
+
+async def _create_topics(system: System, size: int) -> None:
+    for batch in _batches(size):
+        await system.create(batch)
+
+
+@contextlib.asynccontextmanager
+async def _subscribed(
+    system: System, ports: list[int], patterns: dict[str, list[str]]
+) -> AsyncIterator[ClientProcesses]:
+    """Connect a client for each user, and subscribe it to that user's patterns."""
+    settings = {"system": system.name, "ports": ports, "ca": certificate("ca")}
+    async with client_processes(subscribers.__name__, len(patterns), settings) as clients:
+        tokens = [system.token(user) for user in patterns]
+        await clients.ask("plan", patterns=list(patterns.values()), tokens=tokens)
+        seconds = await clients.join(len(patterns))
+        note(f"subscribed after {seconds:.1f} s; the servers' process ids are {system.pids()}")
+        yield clients
+
+
+SCENARIOS = {"wildcard": wildcard, "relay": relay, "users": users, "idle": idle}
+SIZES = {"wildcard": 100_000, "relay": 5000, "users": 5000, "idle": 500_000}
