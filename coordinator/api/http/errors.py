@@ -57,6 +57,8 @@ def error_headers(error: CoordinatorError) -> dict[str, str]:
     headers = dict(NOSNIFF)
     if error.http_status in (429, 503):
         headers["retry-after"] = str(error.details.get("retry_after_s", 1))
+    if error.details.get("limit") == "visitor_connections":
+        headers["connection"] = "close"  # An idle connection would occupy a slot beyond the share.
     if error.http_status == 401:
         headers.update([CHALLENGE])
     return headers

@@ -16,6 +16,7 @@ from coordinator.api.limits import connection_slots as slots_module
 from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.login.caller import Caller
+from coordinator.state.permissions.store import AuthStore
 from coordinator_sdk.errors import CoordinatorError, Exhausted
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.frames import Failure
@@ -49,7 +50,9 @@ class OneRoot(Quotas):
 
 def connection_slots(*, enabled: bool = True, **limits: Any) -> ConnectionSlots:
     """Make the census of a member."""
-    node: Any = SimpleNamespace(machine=SimpleNamespace(auth=SimpleNamespace(enabled=enabled)))
+    auth = AuthStore()
+    auth.enabled = enabled
+    node: Any = SimpleNamespace(machine=SimpleNamespace(auth=auth))
     slots = few(**limits)
     return ConnectionSlots(slots, OneRoot(node, slots))
 

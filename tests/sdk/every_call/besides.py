@@ -382,3 +382,8 @@ def constants() -> list[str]:
     show(errors.error_from_wire("a", "b", {"a": 1}))
     show(sdk.__version__, services.STATUSES, discovery.split_url("a"))
     return [sessions.CONNECTED, sessions.SUSPENDED, sessions.LOST]
+
+
+def topic_of_a_user() -> str:
+    """The topic that a ``topic:read`` permission gives to a user."""
+    return sdk.user_topic(template="users.{user}", user="app:al")
