@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
@@ -36,7 +37,7 @@ from coordinator_sdk.protocol.topics import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from coordinator.api.connection import Connection
     from coordinator.node.node import Node
@@ -45,6 +46,46 @@ if TYPE_CHECKING:
 
 SLICE_SECONDS = 0.005
 """Time spent on a list of subscriptions before other work gets a turn."""
+REPLAY_SECONDS = 0.002
+"""Time after which no further step of a replay begins in the same turn."""
+
+
+class ReplaySteps:
+    """Runs short steps of replays together, so that many subscriptions need few turns.
+
+    Args:
+        in_turn: Calls a function once other long reads have had their turn.
+        clock: Returns a time in seconds.
+    """
+
+    def __init__(
+        self, in_turn: Callable[[Callable[[], None]], object], clock: Callable[[], float]
+    ) -> None:
+        self._in_turn = in_turn
+        self._clock = clock
+        self._steps: deque[Callable[[], None]] = deque()
+        self._is_scheduled = False
+
+    def add(self, step: Callable[[], None]) -> None:
+        """Queue a step for a later turn."""
+        self._steps.append(step)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        if self._steps and not self._is_scheduled:
+            self._is_scheduled = True
+            self._in_turn(self._run)
+
+    def _run(self) -> None:
+        deadline = self._clock() + REPLAY_SECONDS
+        try:
+            for _ in range(len(self._steps)):
+                self._steps.popleft()()
+                if self._clock() > deadline:
+                    break
+        finally:
+            self._is_scheduled = False
+            self._schedule()
 
 
 class Feed:
@@ -60,7 +101,7 @@ class Feed:
             namespace,
             self._view,
             loop.call_soon,
-            node.turns.soon,
+            ReplaySteps(node.turns.soon, time.monotonic).add,
             clock_ms=lambda: node.replica.wall_ms,
             history=lambda revision: node.keyspace.log.events(revision),
         )

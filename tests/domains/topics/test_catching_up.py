@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator.domains.topics import changed_topics, model, replay
+from coordinator.domains.topics.subscriptions import REPLAY_SECONDS, ReplaySteps
 from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
@@ -17,7 +18,7 @@ from coordinator_sdk.protocol.topics import (
     TopicPublish,
 )
 from tests.domains.topics.bench import NS, Bench
-from tests.domains.topics.test_resuming import NAMES, Subscriber
+from tests.domains.topics.subscriber import NAMES, Subscriber
 from tests.support.steps import steps_of
 
 pytestmark = pytest.mark.medium
@@ -59,6 +60,19 @@ def test_subscriptions_to_single_topics_go_live_in_one_step() -> None:
     for number in range(20):
         bench.subscribe(f"order.{number}", start="earliest")
     assert turns_until_live(bench) == 1
+
+
+def test_short_replays_share_a_turn_until_its_time_is_spent() -> None:
+    bench = with_topics(20)
+
+    def clock() -> float:
+        """Advance with each subscription that goes live; the tenth exceeds a turn's time."""
+        return (20 - len(bench.fanout.behind)) * REPLAY_SECONDS / 9.5
+
+    bench.fanout.in_turn = ReplaySteps(bench.due.append, clock).add
+    for number in range(20):
+        bench.subscribe(f"order.{number}", start="earliest")
+    assert turns_until_live(bench) == 2
 
 
 @pytest.mark.parametrize("cause", ["reconnect", "burst"])
