@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
+from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.permissions.rules import Rule
 from coordinator.state.quotas.kinds import Accounting
 from coordinator.state.sessions import records
@@ -262,7 +263,8 @@ class Domain:
         on_return: Called for each of the domain's records that a restore has brought back from an
             earlier revision, to start its timers: those are not part of the history.
         timer_work: How many records a timer may change, by its kind (the third part of its key), if
-            more than a few. The leader fires fewer such timers at a time.
+            more than a few. The leader fires fewer such timers at a time. A function estimates
+            the number from the state and the key.
         accounting: How its records count against quotas; by default, each as an object.
         on_removal: Called before each of the domain's records is deleted with its namespace, in key
             order, to remove what the record has outside the namespace, such as an index entry.
@@ -274,7 +276,7 @@ class Domain:
     on_lease_end: Callable[[DomainTxn, KeyValue], None] | None = None
     on_timer: Callable[[DomainTxn, bytes], None] | None = None
     on_return: Callable[[DomainTxn, KeyValue], None] | None = None
-    timer_work: Mapping[str, int] = field(default_factory=dict)
+    timer_work: Mapping[str, int | Callable[[Keyspace, bytes], int]] = field(default_factory=dict)
     accounting: Accounting = field(default_factory=Accounting)
     on_removal: Callable[[DomainTxn, KeyValue], None] | None = None
 

@@ -538,6 +538,17 @@ def test_an_instance_lives_as_long_as_its_command(ctl: Ctl) -> None:
     assert ctl.ok("service", "show", "short").count("\n") == 1
 
 
+def test_retention_rule_commands(ctl: Ctl) -> None:
+    """topic sets, lists and deletes retention rules."""
+    ctl.ok("topic", "set-rule", "ruled.>", "--max-idle", "2h")
+    ctl.ok("topic", "set-rule", "ruled.>", "--max-messages", "5")
+    row = ctl.ok("topic", "rules").splitlines()[1]
+    assert ", 5 messages, " in row
+    assert "2h" in row
+    ctl.ok("topic", "rm-rule", "ruled.>")
+    assert "ruled" not in ctl.ok("topic", "rules")
+
+
 def test_topic_commands(ctl: Ctl) -> None:
     """topic creates, publishes, lists and subscribes."""
     created = ctl.ok("topic", "create", "news.a", "--max-messages", "10", "--max-age", "1h")

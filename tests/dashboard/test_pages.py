@@ -177,6 +177,23 @@ def test_a_consumer_group_is_operated_from_its_page(tab: Tab, client: Client) ->
     assert "operated" not in [one.name for one in client.consumers.list()]
 
 
+def test_a_topic_shows_its_retention_rule(tab: Tab, client: Client) -> None:
+    """Editing another limit than the age leaves the idle deletion in force."""
+    client.topics.set_rule("ruled.>", max_messages=5, max_idle=7200)
+    client.topics.publish("ruled.1", b"x")
+    tab.open("topics", "ruled.1")
+    expect(tab.fact("rule")).to_contain_text("ruled.>")
+    tab.content.get_by_role("button", name="Retention…").click()
+    dialog = tab.page.get_by_role("dialog")
+    dialog.get_by_label("Maximum number of messages").fill("7")
+    dialog.get_by_role("button", name="Change retention").click()
+    expect(tab.fact("topic")).to_contain_text("7 messages")
+    expect(tab.fact("rule")).to_contain_text("2 h")
+    client.topics.delete_rule("ruled.>")
+    expect(tab.fact("rule")).to_have_count(0)
+    client.topics.delete("ruled.1")
+
+
 def test_a_planned_message_can_be_cancelled(tab: Tab, client: Client) -> None:
     """A topic's page lists its planned messages, the next first, and asks before it cancels one."""
     client.topics.publish("reminders", b"sent")

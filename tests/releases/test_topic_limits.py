@@ -1,4 +1,4 @@
-"""Changing one limit of a topic while the cluster still has a member of format 5."""
+"""Changing the retention of topics while the cluster still has an older member."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import httpx
 import pytest
 
 from coordinator_sdk import Client
+from coordinator_sdk.errors import UnknownOperation, UpgradeNeeded
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import ClusterProcess
 from tests.releases.released import unpack
@@ -37,3 +38,17 @@ async def test_an_omitted_limit_is_unchanged_in_a_mixed_cluster(tmp_path: Path) 
                     await socket.call("topics.create", params)
             assert (await at_old.topics.get("ledger")).retention == Retention(0, 9, 999)
             assert (await at_old.topics.get("new")).retention == Retention(max_messages=9)
+
+
+async def test_retention_rules_are_refused_in_a_mixed_cluster(tmp_path: Path) -> None:
+    """Neither member accepts a rule while one has format 7."""
+    cluster = ClusterProcess(tmp_path / "cluster", 2)
+    old, new = cluster.members
+    unpack(7, tmp_path / "released").take(old)
+    with cluster:
+        async with Client(old.url) as at_old, Client(new.url) as at_new:
+            with pytest.raises(UpgradeNeeded):
+                await at_new.topics.set_rule("orders.>", max_idle=60)
+            with pytest.raises(UnknownOperation):
+                await at_old.topics.set_rule("orders.>", max_idle=60)
+            assert await at_new.topics.rules() == []

@@ -61,6 +61,15 @@ def test_role_rules_keep_every_promise():
     result = simulate(1, Profile(more=("role_rules",)))
     assert result.violations == []
     assert result.counts["role rules"] > 10
+    assert result.counts["user topics"] > 0
+
+
+@pytest.mark.slow
+def test_retention_rules_keep_every_promise():
+    """Idle topics are deleted, never early, and reuse no sequence, whatever fails meanwhile."""
+    result = simulate(1, Profile(more=("retention_rules",)))
+    assert result.violations == []
+    assert result.counts["idle topics"] > 3
 
 
 def test_smoke_covers_every_size():

@@ -32,6 +32,7 @@ from coordinator.domains.topics.retention_rules import records as rules
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.permissions.rules import Requester, all_if_empty, allowed, listing
 from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import SequenceDiffers
@@ -51,6 +52,7 @@ from coordinator_sdk.protocol.topics import (
 )
 
 if TYPE_CHECKING:
+    from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator_sdk.protocol.kv import KeyValue
 
 FORGET_RETRY_MS: Final = 1000
@@ -296,6 +298,19 @@ def _new_topic(txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | No
     return record
 
 
+def _age_work(keyspace: Keyspace, key: bytes) -> int:
+    """Estimate how many records an age tick changes.
+
+    A rule can give very many small topics a short age. Fired one at a time, their ticks would
+    queue up and delay every other timer.
+    """
+    namespace, _, _, topic = map(str, systemkey.unpack(key))
+    if keyspace.get(SYSTEM, rules.key(namespace)) is None:
+        return retention.SLICE_MAX
+    start, end = model.messages(namespace, topic)
+    return max(1, len(keyspace.published(SYSTEM).first(start, end, retention.SLICE_MAX)))
+
+
 def _session(requester: Requester, request: TopicSubscribe) -> list[int]:
     return [request.session] if request.session else []
 
@@ -339,7 +354,7 @@ DOMAIN = Domain(
     on_return=on_return,
     timer_work={
         "trim": retention.SLICE_MAX,
-        "age": retention.SLICE_MAX,
+        "age": _age_work,
         "remove": consumers.REMOVED_PER_ENTRY,
         "tidy": 2 * backlog.TOPICS_PER_SURVEY,
         deferred.KIND: deferred.WRITES_PER_ENTRY,

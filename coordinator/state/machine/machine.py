@@ -657,7 +657,8 @@ class Machine:
         domain = self.domains.get(record.domain)
         if domain is None or not domain.timer_work:
             return 1
-        return domain.timer_work.get(str(systemkey.unpack(key)[2]), 1)
+        work = domain.timer_work.get(str(systemkey.unpack(key)[2]), 1)
+        return work if isinstance(work, int) else work(self.keyspace, key)
 
 
 def _outcome_of(stored: StoredOutcome) -> Outcome:

@@ -130,6 +130,11 @@ async def _subscribe(user: Client, root: Client) -> None:
     async with user.topics.subscribe(NAME, start="earliest") as subscription:
         assert (await anext(subscription)).payload == b"1"
     assert await user.topics.read(NAME)
+
+
+@feature("topics", "subscribe, read and view audit history")
+async def _audit_topic(user: Client, root: Client) -> None:
+    await _subscribe(user, root)
     assert (await user.cluster.blame(domain="topics", name=NAME)).lines
 
 
@@ -137,6 +142,9 @@ async def _subscribe(user: Client, root: Client) -> None:
 async def _operate_topics(user: Client, root: Client) -> None:
     await user.topics.create(NAME, max_messages=5)
     await user.topics.delete(NAME)
+    await user.topics.set_rule(NAME, max_idle=60)
+    assert await user.topics.rules()
+    await user.topics.delete_rule(NAME)
 
 
 @feature("consumers", "consume")
@@ -202,6 +210,13 @@ async def _ask(asking: Client, serving: Client) -> None:
 
 FEATURES["signals", "send signals and requests"] = _ask
 FEATURES["signals", "listen and serve"] = lambda user, root: _ask(root, user)
+
+
+@feature("signals", "listen")
+async def _listen(user: Client, root: Client) -> None:
+    async with user.topics.listen(NAME) as listener:
+        await root.topics.signal(NAME, b"1")
+        assert (await anext(listener)).payload == b"1"
 
 
 @feature("semaphores", "hold permits")

@@ -34,9 +34,10 @@ class _Locks:
     def follow(self, event: Event) -> None:
         """Take in what became of a record."""
         key, value = event.kv.key, event.kv.value
-        _, domain, kind, name, *_ = (str(part) for part in systemkey.unpack(key))
+        _, domain, kind, *names = (str(part) for part in systemkey.unpack(key))
         if domain != "locks":
             return
+        name = names[0]
         if not event.kv.version:
             self.waiting.pop(key, None)
             self.noted.pop(key, None)

@@ -59,7 +59,7 @@ def check_consumers(record: Record) -> list[str]:
                         found.append(f"revision {revision.number}: {key!r} was handled twice")
                 continue
             parts = systemkey.unpack(key)
-            if parts[1:2] != ("topics",) or parts[3] in (REWOUND, LOSSY):
+            if parts[1:2] != ("topics",) or len(parts) < 4 or parts[3] in (REWOUND, LOSSY):
                 continue
             before, now = contents.pop(key, []), _messages(str(parts[3]), str(parts[2]), event.kv)
             if now:

@@ -56,9 +56,10 @@ def check_jobs(record: Record) -> list[str]:
                     if int(event.kv.value) != jobs.setdefault(name, _Job()).token:
                         found.append(f"revision {revision.number}: {name} wrote for a run too late")
                 continue
-            _, domain, kind, name, *_ = (str(part) for part in systemkey.unpack(key))
+            _, domain, kind, *names = (str(part) for part in systemkey.unpack(key))
             if domain != "jobs":
                 continue
+            name = names[0]
             job = jobs.setdefault(name, _Job())
             if kind == "holder":
                 found += _runs(job, revision, event, name)

@@ -12,6 +12,9 @@ from coordinator_sdk.protocol.topics import TopicPublish
 if TYPE_CHECKING:
     from tests.simulation.record import Record
 
+SHORT_LIVED = "short-lived"
+"""The namespace in which topics are forgotten, so that their sequences may jump ahead."""
+
 
 def check_topics(record: Record) -> list[str]:
     """Follow every topic through the history."""
@@ -27,7 +30,8 @@ def check_topics(record: Record) -> list[str]:
             if parts[1:3] != ("topics", "message"):
                 continue
             topic, sequence = str(parts[3]), int(parts[4])
-            if sequence != last.get(topic, 0) + 1:
+            step = sequence - last.get(topic, 0)
+            if step < 1 or (step > 1 and parts[0] != SHORT_LIVED):
                 found.append(f"{topic}: message {sequence} follows {last.get(topic, 0)}")
             last[topic] = sequence
             payload = model.decode_message(event.kv.value).payload

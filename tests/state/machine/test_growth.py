@@ -37,7 +37,7 @@ from coordinator_sdk.protocol.schedules import ScheduleJoin, ScheduleSet
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreCancel, SemaphoreResize
 from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
-from coordinator_sdk.protocol.topics import TopicPublish
+from coordinator_sdk.protocol.topics import RetentionRuleDelete, RetentionRuleSet, TopicPublish
 from tests.domains.fake_txn import FakeMachine
 from tests.state.machine.small_quota import ANA, BOB, HOUR_MS, NS, QUOTA, Cluster
 from tests.state.permissions.people import ROOT, allow, both
@@ -481,3 +481,13 @@ def test_an_unchanged_schedule_is_accepted_at_the_quota() -> None:
     assert not machine.apply(ScheduleSet("default", "cleanup", "1s")).changed
     with pytest.raises(NoSpace):
         machine.apply(ScheduleSet("default", "other", "1s"))
+
+
+def test_a_used_up_reserve_refuses_only_new_retention_rules(cluster: Cluster):
+    """An existing rule can always be tightened or deleted."""
+    cluster.do(RetentionRuleSet(NS, "a.>"))
+    cluster.fill(CEILING)
+    with pytest.raises(NoSpace):
+        cluster.do(RetentionRuleSet(NS, "b.>"))
+    cluster.do(RetentionRuleSet(NS, "a.>", max_idle_ms=1000))
+    cluster.do(RetentionRuleDelete(NS, "a.>"))

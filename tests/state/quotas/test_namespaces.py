@@ -49,6 +49,8 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
     Retention,
+    RetentionRuleDelete,
+    RetentionRuleSet,
     TopicCreate,
     TopicDelete,
     TopicPublish,
@@ -140,6 +142,16 @@ def test_every_kind_of_growth_is_refused(team: Team, body: Any):
         "kind": "messages",
     }
     team.execute(TopicPublish("other", "orders", b"x"))
+
+
+def test_retention_rules_can_be_changed_at_a_full_quota(team: Team):
+    """A rule is a way to free space, and adds nothing to what is counted."""
+    used = team.fill()
+    team.execute(RetentionRuleSet(NS, ">", max_messages=5))
+    assert team.account.bytes == used
+    team.use_up_allowance("topics")
+    assert team.execute(RetentionRuleSet(NS, ">", max_idle_ms=1000)).changed
+    assert team.execute(RetentionRuleDelete(NS, ">")).changed
 
 
 def test_grants_statuses_and_deletions_go_on(team: Team):

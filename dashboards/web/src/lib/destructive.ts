@@ -19,6 +19,8 @@ type Destructive =
   | "services.set_status"
   | "sessions.close"
   | "topics.create"
+  | "topics.delete_rule"
+  | "topics.set_rule"
   | "users.change_password"
   | "users.revoke_role";
 

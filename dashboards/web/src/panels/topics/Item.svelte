@@ -1,7 +1,7 @@
 <!-- One topic: its retention, its live messages and its subscribers. -->
 <script lang="ts">
   import { records } from "../../lib/systemkey";
-  import { count, plural, size } from "../../lib/format";
+  import { count, plural, size, span } from "../../lib/format";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
@@ -36,10 +36,16 @@
 <Detail domain="topics" {name}>
   {#snippet summary()}
     {#if topic.value}
-      {@const { messages, first_sequence, last_sequence, bytes, retention } = topic.value}
+      {@const { messages, first_sequence, last_sequence, bytes, retention, rule, max_idle_ms } = topic.value}
       <span data-fact="topic">
         {plural(messages, "stored message")}{messages ? ` (${count(first_sequence)} to ${count(last_sequence)})` : ""},
         {size(bytes)}. Retention: {keeps(retention)}.
+        {#if rule}
+          <span data-fact="rule">
+            The rule <code>{rule}</code>
+            {max_idle_ms ? `deletes this topic after ${span(max_idle_ms)} without a publish` : "applies"}.
+          </span>
+        {/if}
         {#if typeof rate === "number"}Publish rate: <strong data-fact="rate">{perSecond(rate)}</strong>.{/if}
       </span>
     {:else if topic.error}

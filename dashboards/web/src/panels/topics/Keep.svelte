@@ -20,15 +20,14 @@
   const isWell = $derived([hours, messages, mebibytes].every((limit) => Number.isFinite(limit) && limit >= 0));
 
   function act(client: Confirmed): Promise<unknown> {
-    return client.call("topics.create", {
-      namespace: place.namespace,
-      topic: topic?.topic ?? name,
-      retention: {
-        max_age_ms: Math.round(hours * HOUR_MS),
-        max_messages: Math.round(messages),
-        max_bytes: Math.round(mebibytes * MIB),
-      },
-    });
+    const retention = {
+      max_age_ms: Math.round(hours * HOUR_MS),
+      max_messages: Math.round(messages),
+      max_bytes: Math.round(mebibytes * MIB),
+    };
+    // A limit that was not edited must not override the topic's retention rule.
+    const keep = (["max_age_ms", "max_messages", "max_bytes"] as const).filter((key) => retention[key] === now[key]);
+    return client.call("topics.create", { namespace: place.namespace, topic: topic?.topic ?? name, retention, keep });
   }
 </script>
 
@@ -42,11 +41,13 @@
 >
   {#if topic}
     <p>If you lower a limit, the oldest messages will be deleted immediately. Enter 0 for no limit.</p>
+    {#if topic.max_idle_ms}<p>If you change the maximum age, the topic is no longer deleted when idle.</p>{/if}
   {:else}
     <Field class="mono" bind:value={name}>
       Name (words separated by dots, such as <code>orders.created</code>)
     </Field>
     <p class="small dim">When a limit is reached, the oldest messages are deleted. Enter 0 for no limit.</p>
+    <p class="small dim">If a retention rule matches the name, it sets the limits that you leave unchanged.</p>
   {/if}
   <Field type="number" min="0" step="any" bind:value={hours}>Maximum age (hours)</Field>
   <Field type="number" min="0" bind:value={messages}>Maximum number of messages</Field>
