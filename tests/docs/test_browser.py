@@ -120,8 +120,7 @@ def guarded(port: int, tmp_path: Path) -> Iterator[CoordinatorProcess]:
             coordctl(started, command)
         with Client(started.url) as client:
             client.topics.publish("users.app:bob", "private")
-        coordctl(started, "user add root:secret")
-        coordctl(started, "auth enable")
+            client.auth.init("secret")
         yield started
 
 
@@ -193,15 +192,13 @@ def test_a_user_reads_her_own_topic_through_the_relay(
     browser: Browser, guarded: CoordinatorProcess, port: int, tmp_path: Path
 ) -> None:
     """The page resumes after a deployment with a 502, and leaves no subscription behind."""
-    for command in (
-        "role add relay",
-        "role grant-permission relay topic:read default users.*",
-        "user add relay:secret",
-        "user grant-role relay relay",
-    ):
-        coordctl(guarded, f"--user root:secret {command}")
     variables = {"COORDINATOR_ENDPOINTS": guarded.url, "COORDINATOR_USER": "relay:secret"}
     with Client(guarded.url, auth=ADMIN) as client, ExitStack() as relay:
+        client.auth.add_role("relay")
+        client.auth.add_user("relay", "secret")
+        client.auth.grant_role("relay", "relay")
+        grant = "role grant-permission relay topic:read default users.*"
+        coordctl(guarded, f"--user root:secret {grant}")
         relay.enter_context(application("relay", tmp_path, port, **variables))
         with page_of_ana(browser, port, tmp_path / "relay.js") as page:
             page.evaluate(f"bundled.followNotifications({SHOW})")

@@ -238,6 +238,25 @@ test("a stream of large messages pauses until they have been read", async (t) =>
   assert.deepEqual((await next("topics.subscribe")).params.after, { t: 16 });
 });
 
+test("a subscription lists no more topics than it has positions", async (t) => {
+  const { cluster, next } = scripted(t);
+  const opening = (await open(t, { endpoints: A })).topics.subscribe(">");
+  const request = await next("topics.subscribe");
+  request.answer(null);
+  request.item({ type: "ready", revision: 1, clock_ms: 1 });
+  await opening;
+  for (let count = 0; count < POSITIONS_UNCHECKED_MAX + 2; count++) {
+    const messages = [{ topic: `t${count}`, sequence: 1, payload: "", headers: {} }];
+    request.item({ type: "messages", revision: count + 2, messages });
+  }
+  for (const page of ["a", "b"]) {
+    const topics = Array.from({ length: POSITIONS_UNCHECKED_MAX }, (_, count) => ({ topic: `${page}${count}` }));
+    (await next("topics.list")).answer({ topics, next: page });
+  }
+  await turn();
+  assert.deepEqual(cluster.requests.filter(({ op }) => op === "topics.list"), []);
+});
+
 test("a subscription drops the positions of deleted topics, and then resumes by revision", async (t) => {
   const { next } = scripted(t);
   const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: { given: 7 } });
@@ -258,3 +277,38 @@ test("a subscription drops the positions of deleted topics, and then resumes by 
   const { after, seen_revision } = (await next("topics.subscribe")).params;
   assert.deepEqual([after, seen_revision], [{ given: 7, t0: 1, t1: 1, t2: 2, newest: 1 }, revision - 1]);
 });
+
+for (const direction of ["download", "upload"]) {
+  test(`a slow ${direction} keeps its connection only while it makes progress`, async (t) => {
+    const { next } = scripted(t);
+    let time = performance.now();
+    const epoch = Date.now() - time;
+    t.mock.method(performance, "now", () => time);
+    t.mock.method(Date, "now", () => epoch + time);
+    const intervals = t.mock.method(globalThis, "setInterval");
+    const client = await open(t, { endpoints: [A, B], spread: "none" });
+    const tick = intervals.mock.calls[0]!.arguments[0] as () => void;
+    const pass = async (seconds: number, eachSecond = () => {}) => {
+      for (let second = 0; second < seconds; second++) {
+        time += 1000;
+        eachSecond();
+        await turn();
+        tick();
+      }
+    };
+    const written = client.kv.put("k", "v");
+    const { socket, id } = await next("kv.put");
+    const unanswered = t.mock.method(socket, "send", () => {});
+    const progress = () => (direction === "upload" ? socket.deliver({ type: "header" }) : socket.onmessage({ data: "+ " }));
+    await pass(20, progress);
+    assert.equal(socket.readyState, WebSocket.OPEN);
+    assert.ok(unanswered.mock.callCount() > 1, "the member must keep hearing from the client");
+    const answer = JSON.stringify({ id, type: "result", result: { revision: 2 }, header: client.connection.header });
+    socket.onmessage({ data: `+${answer.slice(0, 9)}` });
+    socket.onmessage({ data: `=${answer.slice(9)}` });
+    assert.deepEqual(await written, { revision: 2 });
+    await pass(2, progress);
+    await pass(8);
+    assert.equal(socket.readyState, WebSocket.CLOSED);
+  });
+}
