@@ -22,6 +22,7 @@ from tests.bench.meter import cpu_seconds_of
 from tests.bench.server import Cluster, Server, ServerBroken
 
 START_SECONDS = 30.0
+RESTART_SECONDS = 120.0
 POLL_SECONDS = 0.02
 
 
@@ -120,7 +121,7 @@ class PeerProcesses:
         """Start all, and wait until one of them leads."""
         try:
             self._processes = [self._spawn(command) for command in self._commands]
-            self.port = self._wait_for(leads, self.ports)
+            self.port = self._wait_for(leads, self.ports, START_SECONDS)
         except BaseException:
             self.kill()
             raise
@@ -128,9 +129,9 @@ class PeerProcesses:
     def restart(self, index: int, is_ready: Callable[[int], bool]) -> None:
         """Stop one process gracefully, start it again, and wait until its port is ready."""
         self._processes[index].send_signal(signal.SIGINT)
-        self._processes[index].wait(START_SECONDS)
+        self._processes[index].wait(RESTART_SECONDS)
         self._processes[index] = self._spawn(self._commands[index])
-        self._wait_for(is_ready, [self.ports[index]])
+        self._wait_for(is_ready, [self.ports[index]], RESTART_SECONDS)
 
     def _spawn(self, command: tuple[str, ...]) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
@@ -141,9 +142,9 @@ class PeerProcesses:
             stderr=subprocess.DEVNULL,
         )
 
-    def _wait_for(self, condition: Callable[[int], bool], ports: list[int]) -> int:
+    def _wait_for(self, condition: Callable[[int], bool], ports: list[int], within: float) -> int:
         """Return the first port that meets a condition."""
-        deadline = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + within
         while True:
             for port in ports:
                 with contextlib.suppress(OSError, ValueError, KeyError):

@@ -34,7 +34,9 @@ OUTAGE_SECONDS = 5.0
 LIVE_SECONDS_MAX = 2.0
 RECOVERY_SECONDS = 120.0
 IDLE_SECONDS = 2
-TOPICS_PER_WRITE = 100
+TOPICS_PER_WRITE = 25
+TOPICS_PER_SETUP_WRITE = 250
+ARREARS_SECONDS_MAX = 0.5
 LOCKS = 10
 STAGES = 5
 
@@ -110,13 +112,18 @@ async def idle(start: Start, size: int, time_scale: float) -> Result:
     memory, stored = [0.0] * STAGES, [0.0] * STAGES
     async with start(Setup(idle_seconds=IDLE_SECONDS)) as system:
         server, began = psutil.Process(system.pids()[0]), time.monotonic()
-        for write, batch in enumerate(_batches(size)):
-            await asyncio.sleep(began + time_scale * write / WRITES_PER_SECOND - time.monotonic())
+        due = began
+        for write, batch in enumerate(_batches(size, TOPICS_PER_WRITE)):
+            await asyncio.sleep(due - time.monotonic())
+            # Usage follows the rate, so a long delay must not be made up for with a burst.
+            due = max(due + time_scale / WRITES_PER_SECOND, time.monotonic() - ARREARS_SECONDS_MAX)
             await system.create(batch)
             stage = STAGES * batch.start // size
             if write % 10 == 0 or not memory[stage]:
                 memory[stage] = max(memory[stage], server.memory_info().rss / 1e6)
                 stored[stage] = max(stored[stage], await system.stored_bytes() / 1e6)
+            if write % 1000 == 0:
+                note(f"{batch.stop} topics: {memory[stage]:.0f} MB, {stored[stage]:.1f} MB stored")
         return {
             "memory_mb": memory,
             "stored_mb": stored,
@@ -125,12 +132,12 @@ async def idle(start: Start, size: int, time_scale: float) -> Result:
         }
 
 
-def _batches(size: int) -> list[range]:
-    return [range(n, min(size, n + TOPICS_PER_WRITE)) for n in range(0, size, TOPICS_PER_WRITE)]
+def _batches(size: int, each: int) -> list[range]:
+    return [range(n, min(size, n + each)) for n in range(0, size, each)]
 
 
 async def _create_topics(system: System, size: int) -> None:
-    for batch in _batches(size):
+    for batch in _batches(size, TOPICS_PER_SETUP_WRITE):
         await system.create(batch)
 
 
