@@ -47,11 +47,16 @@ if TYPE_CHECKING:
 SLICE_SECONDS = 0.005
 """Time spent on a list of subscriptions before other work gets a turn."""
 REPLAY_SECONDS = 0.002
-"""Time after which no further step of a replay begins in the same turn."""
+"""Time for the steps of replays in one turn of an otherwise idle member."""
+REPLAY_SECONDS_MAX = 0.02
+"""The same on a busy member."""
 
 
 class ReplaySteps:
     """Runs short steps of replays together, so that many subscriptions need few turns.
+
+    A turn lasts as long as the wait for it, within bounds. Writes and deletions in that time add
+    to what a replay must read, so a fixed amount of work per turn might never catch up.
 
     Args:
         in_turn: Calls a function once other long reads have had their turn.
@@ -74,12 +79,13 @@ class ReplaySteps:
     def _schedule(self) -> None:
         if self._steps and not self._is_scheduled:
             self._is_scheduled = True
-            self._in_turn(self._run)
+            self._in_turn(partial(self._run, self._clock()))
 
-    def _run(self) -> None:
-        deadline = self._clock() + REPLAY_SECONDS
+    def _run(self, scheduled_at: float) -> None:
+        now = self._clock()
+        deadline = now + min(max(now - scheduled_at, REPLAY_SECONDS), REPLAY_SECONDS_MAX)
         try:
-            for _ in range(len(self._steps)):
+            while self._steps:
                 self._steps.popleft()()
                 if self._clock() > deadline:
                     break

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator.domains.topics import changed_topics, model, replay
-from coordinator.domains.topics.subscriptions import REPLAY_SECONDS, ReplaySteps
+from coordinator.domains.topics.subscriptions import REPLAY_SECONDS, REPLAY_SECONDS_MAX, ReplaySteps
 from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
@@ -73,6 +73,40 @@ def test_short_replays_share_a_turn_until_its_time_is_spent() -> None:
     for number in range(20):
         bench.subscribe(f"order.{number}", start="earliest")
     assert turns_until_live(bench) == 2
+
+
+def test_catching_up_outruns_turns_that_change_more_topics_than_a_step_opens() -> None:
+    bench = with_topics(MANY)
+    now = 0.0
+
+    def clock() -> float:
+        """Let each step take longer than a turn of an idle member."""
+        nonlocal now
+        now += 1.1 * REPLAY_SECONDS
+        return now
+
+    bench.fanout.in_turn = ReplaySteps(bench.due.append, clock).add
+    subscription = bench.subscribe(">", start="earliest")
+    for turn in range(3):
+        for number in range(MANY // 2):
+            bench.publish(f"new.{turn}.{number}")
+            if turn:
+                bench.machine.apply(TopicDelete(NS, f"new.{turn - 1}.{number}"))
+        now += REPLAY_SECONDS_MAX
+        bench.turn()
+    assert not bench.fanout.behind
+    assert not bench.gaps(subscription)
+    assert len(bench.seen(subscription)) == MANY + 3 * MANY // 2
+
+
+def test_a_long_wait_does_not_earn_replays_an_unbounded_turn() -> None:
+    bench = Bench()
+    times = iter([0, 60, *[60 + 2 * REPLAY_SECONDS_MAX] * 3])
+    steps, left = ReplaySteps(bench.due.append, times.__next__), [1]
+    steps.add(lambda: None)
+    steps.add(left.clear)
+    bench.turn()
+    assert left
 
 
 @pytest.mark.parametrize("cause", ["reconnect", "burst"])
