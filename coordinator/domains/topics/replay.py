@@ -253,6 +253,10 @@ class Replay:
         following = record.after(position)
         if gap is None and following < record.first_sequence:
             gap = TopicGap(topic, record.first_sequence, position)
+        if gap is not None and gap.after_sequence < record.origin < gap.first_sequence:
+            is_from_origin = record.skips_to_origin or not gap.after_sequence
+            if is_from_origin:  # The topic never had the sequences below its origin.
+                gap.after_sequence = record.origin - 1
         position = max(position, record.first_sequence - 1)
         self.positions[topic] = position
         cursor = _Cursor(topic, record, max(following, record.first_sequence), gap)

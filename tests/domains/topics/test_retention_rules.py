@@ -20,6 +20,7 @@ from coordinator_sdk.protocol.topics import (
     RetentionRuleDelete,
     RetentionRuleSet,
     TopicCreate,
+    TopicGap,
     TopicPublish,
 )
 from tests.domains.fake_txn import FakeMachine
@@ -185,6 +186,21 @@ def test_a_subscriber_continues_in_a_recreated_topic(periods: int, seen: int, ga
     assert len(bench.gaps(resumed)) == gaps
 
 
+@pytest.mark.parametrize("after", [{}, {TOPIC: 1}])
+def test_a_gap_names_only_messages_that_existed(after: dict[str, int]):
+    """A topic starts above the sequences of all forgotten ones."""
+    bench = Bench()
+    bench.machine.apply(RULE)
+    for topic in [TOPIC] + ["orders.b"] * 4:
+        revision = bench.publish(topic)
+    wait(bench.machine, 2 * (AGE_TICKS + 1))
+    sequence = bench.machine.apply(TopicPublish(NS, TOPIC, b"")).sequence
+    wait(bench.machine)
+    resumed = bench.subscribe(start="revision", position=revision, after=after)
+    bench.settle()
+    assert bench.gaps(resumed) == [TopicGap(TOPIC, sequence + 1, sequence - 1)]
+
+
 def test_idle_topics_leave_nothing(billing: Billing):
     """Their records, ids, timers and cursors go, in entries of a bounded size."""
     billing.set()
@@ -197,6 +213,18 @@ def test_idle_topics_leave_nothing(billing: Billing):
     assert not [key for key in billing.timers if b"orders" in key]
     sizes = [len(billing.log[revision + 1]) for revision in range(before, billing.published)]
     assert max(sizes) <= idle.WORK_MAX
+
+
+@pytest.mark.medium
+def test_the_number_of_topics_levels_off_while_new_ones_arrive(billing: Billing):
+    """A pass needs no pause in the writes."""
+    counts = []
+    for tick in range(4 * AGE_TICKS):
+        drafts = [MessageDraft(f"orders.{tick:02}.{number}", b"") for number in range(40)]
+        billing.apply(TopicPublishMany(NS, drafts))
+        billing.run_timer(model.timer_key(idle.KIND, NS, PATTERN))
+        counts.append(billing.count(*model.topics(NS)))
+    assert counts[-1] == counts[-AGE_TICKS]
 
 
 def test_the_age_ticks_of_small_topics_share_a_batch(billing: Billing):

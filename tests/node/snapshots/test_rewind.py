@@ -23,7 +23,14 @@ from coordinator_sdk.protocol.latches import LatchArrive, LatchReset
 from coordinator_sdk.protocol.limits import LimitTake
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
+from coordinator_sdk.protocol.topics import (
+    Retention,
+    RetentionRuleDelete,
+    RetentionRuleSet,
+    TopicCreate,
+    TopicDelete,
+    TopicPublish,
+)
 from tests.node.running import running
 from tests.support.stepped import SteppedMember
 
@@ -42,6 +49,8 @@ BEFORE = [
     TopicCreate("default", "news", Retention(max_age_ms=3_600_000)),
     TopicPublish("default", "news", b"hello"),
     TopicPublish("default", "news", b"world"),
+    RetentionRuleSet("default", "orders.>", max_idle_ms=86_400_000),
+    TopicPublish("default", "orders.a", b"paid"),
     DiscoveryNew("default", 3, TOKEN),
     LatchArrive("default", "gate", "me", 1),
     LatchReset("default", "gate"),
@@ -56,6 +65,8 @@ AFTER = [
     SessionClose(11),
     TopicPublish("default", "news", b"again"),
     TopicDelete("default", "news"),
+    RetentionRuleDelete("default", "orders.>"),
+    RetentionRuleSet("default", ">", max_idle_ms=86_400_000),
     LatchArrive("default", "gate", "she", 1),
 ]
 
