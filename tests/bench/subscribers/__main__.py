@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import os
 import sys
 import tempfile
 import time
@@ -31,9 +32,9 @@ TRIAL_TIME_SCALE = 0.2
 SCENARIO_SECONDS_MAX = 900
 
 
-def measure(scenario: str, system: str, nats: Program, divide: int) -> Result:
+def measure(scenario: str, system: str, nats: Program, size: int, divide: int) -> Result:
     """Run one scenario on new servers of one system."""
-    began, size = time.time(), SIZES[scenario] // divide
+    began, size = time.time(), (size or SIZES[scenario]) // divide
     SCRATCH.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=SCRATCH, prefix="run-") as name:
         scratch, is_ours = Path(name), system == "ours"
@@ -43,6 +44,7 @@ def measure(scenario: str, system: str, nats: Program, divide: int) -> Result:
             "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
             "machine": machine_facts(scratch),
             "version": __version__ if is_ours else nats.version(),
+            "niceness": os.nice(0),
             "size": size,
             **asyncio.run(asyncio.wait_for(run, SCENARIO_SECONDS_MAX)),
             "seconds": round(time.time() - began, 1),
@@ -70,6 +72,7 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--check", action="store_true", help="exit 1 if a goal is missed")
     parser.add_argument("--only", choices=SYSTEMS, help="measure only one system")
     parser.add_argument("--divide", type=int, default=1, help="divide all sizes, for a short trial")
+    parser.add_argument("--size", type=int, default=0, help="record this many topics instead")
     parser.add_argument("--page", action="store_true", help="only rewrite the page")
     parser.add_argument("--peers", type=Path, default=ROOT / ".data" / "bench-peers")
     arguments = parser.parse_args(argv)
@@ -86,7 +89,7 @@ def main(argv: list[str]) -> int:
     for scenario in arguments.scenarios or SCENARIOS:
         sides = {}
         for system in systems:
-            sides[system] = measure(scenario, system, nats, arguments.divide)
+            sides[system] = measure(scenario, system, nats, arguments.size, arguments.divide)
             note(f"{scenario}, {system}: {sides[system]}")
             if arguments.divide == 1:
                 sides = record(scenario, system, sides[system])

@@ -7,12 +7,16 @@ from pathlib import Path
 
 from tests.bench.report import ROOT, number
 from tests.bench.subscribers.goals import missed_goals
-from tests.bench.subscribers.scenarios import LOCKS, OUTAGE_SECONDS, Result
+from tests.bench.subscribers.scenarios import LOCKS, OUTAGE_SECONDS, SIZES, Result
 
 PAGE = ROOT / "docs" / "performance.md"
 RECORDED = Path(__file__).with_name("results.json")
 BUSY_PERCENT = 20
 """The CPU use of other programs, in percent of one core, from which the page mentions it."""
+BUSY_WARNING = (
+    "**Other programs kept the machine busy during these runs.** The times include waiting for a "
+    "core, and the load varied, so they do not show which system is faster."
+)
 TITLES = {
     "wildcard": "One wildcard over {size:,} topics, disconnected for {outage:g} s",
     "relay": "A relay with {size:,} subscriptions, disconnected for {outage:g} s",
@@ -37,7 +41,12 @@ def section(results: Results) -> str:
             lines += [*_table(scenario, sides["ours"], sides["nats"]), ""]
             if missed := missed_goals(scenario, sides):
                 lines += [f"This run missed the goal of {', and of '.join(missed)}.", ""]
+        elif sides:
+            lines += [f"The scenario `{scenario}` has not been measured on both systems.", ""]
     conditions = {_conditions(side) for sides in results.values() for side in sides.values()}
+    windows = [w for sides in results.values() for side in sides.values() for w in _windows(side)]
+    if any(window["others_percent"] >= BUSY_PERCENT for window in windows):
+        lines[2:2] = [BUSY_WARNING, ""]
     return "\n".join([*lines, *sorted(conditions), "", "<!-- end of subscribers -->"])
 
 
@@ -54,6 +63,12 @@ def _table(scenario: str, ours: Result, nats: Result) -> list[str]:
     left, right = cells(scenario, ours), cells(scenario, nats)
     rows = [(title, "Coordinator", f"NATS {nats['version']}"), ("---", "---", "---")]
     rows += [(label, left[label], right[label]) for label in left]
+    if {ours["size"], nats["size"]} != {SIZES[scenario]}:
+        label = f"Topics in this run (the goal is for {SIZES[scenario]:,})"
+        rows.append((label, f"{ours['size']:,}", f"{nats['size']:,}"))
+    niceness = [str(side.get("niceness", 0)) for side in (ours, nats)]
+    if niceness[0] != niceness[1]:
+        rows.append(("CPU priority (`nice`)", niceness[0], niceness[1]))
     loads = [[each["others_percent"] for each in _windows(side)] for side in (ours, nats)]
     if any(percent >= BUSY_PERCENT for load in loads for percent in load):
         label = "CPU use of unrelated programs, which adds latency"
