@@ -23,6 +23,7 @@ class Subscribers(Share):
 
     def __init__(self, index: int, processes: int) -> None:
         super().__init__(index, processes)
+        logging.disable()
         self.clients: dict[int, Any] = {}
         self.tokens: list[str] = []
         self._patterns: list[list[str]] = []
@@ -64,21 +65,16 @@ class SdkSubscribers(Subscribers):
 
     def __init__(self, index: int, processes: int, ports: list[int], ca: str) -> None:
         super().__init__(index, processes)
-        logging.disable()
         self._urls = [f"https://127.0.0.1:{port}" for port in ports]
         self._tls = TLS(ca=ca)
         self._tls_contexts = Client(*self._urls, tls=self._tls)._link.tls_contexts
 
     async def connect(self, number: int) -> Client:
-        # Like NATS clients, these start evenly spread and move only if their member fails.
-        first = number % len(self._urls)
         client = Client(
-            *self._urls[first:],
-            *self._urls[:first],
+            *self._urls,
             tls=self._tls,
             auth=Token(self.tokens[number]),
             connect_timeout=CONNECT_SECONDS,
-            spread="none",
         )
         client._link.tls_contexts = self._tls_contexts
         return await client.connect()

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Iterable
 
 from tests.bench.measure import Idleness, latencies
 from tests.bench.meter import cpu_seconds_of
+from tests.bench.subscribers.clients import ARRIVALS_PER_ANSWER
 from tests.bench.subscribers.systems import PAYLOAD_BYTES, System, topic_of
 from tests.drill.fleet.commands import ClientProcesses
 
@@ -89,8 +90,16 @@ class Traffic:
         deadline = time.monotonic() + DELIVERY_SECONDS
         while not expected <= self.ledger.arrived.keys() and time.monotonic() < deadline:
             await asyncio.sleep(POLL_SECONDS)
-            for arrivals in await self._clients.ask("arrivals"):
+            await self._collect()
+
+    async def _collect(self) -> None:
+        """Fetch all arrivals so far, however long that takes; any left would count as lost."""
+        while True:
+            answers = await self._clients.ask("arrivals")
+            for arrivals in answers:
                 self.ledger.record(arrivals)
+            if max(map(len, answers)) < ARRIVALS_PER_ANSWER:
+                return
 
     async def measure(self, seconds: float) -> dict[str, float]:
         """Measure the latency, and the CPU use in percent of one core."""
