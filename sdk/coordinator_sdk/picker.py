@@ -367,12 +367,14 @@ def _instance_at(host: str, service: str) -> Instance:
 
 def _why_unusable(instance: Instance) -> str:
     """Return why an instance takes no calls; empty if it does."""
+    if instance._receives_traffic() and instance.address:
+        return ""
     if instance.status not in (PASSING, WARNING):
         reason = f" ({instance.status_reason})" if instance.status_reason else ""
         return f"is {instance.status}{reason}"
     if not instance.address:
         return "has no registered address (pass address= when you register it)"
-    return "" if instance.weight else "has weight 0"
+    return "has weight 0"
 
 
 class Pick:

@@ -22,6 +22,8 @@ INSTANCES = [
     Instance("default", "six", "1", 1, "fd00::1"),
     Instance("default", "named", "1", 1, "db.example", 80),
     Instance("default", "down", "1", 1, "10.0.0.4", status="critical"),
+    Instance("default", "Web", "4", 1, "10.0.0.5", 80, weight=0),
+    Instance("default", "parked", "1", 1, "10.0.0.5", 80, weight=0, status="warning"),
     *(Instance("default", "many", str(n), 1, f"10.1.{n >> 8}.{n & 255}") for n in range(1500)),
 ]
 
@@ -54,6 +56,7 @@ def ask(zone: Zone, question: str, size: int | None = None, *, is_tcp: bool = Fa
         ("six.service.consul AAAA", "fd00::1"),
         ("six.service.consul A", "NOERROR"),
         ("named.service.consul A", "db.example."),
+        ("parked.service.consul SRV", "NXDOMAIN"),
         ("down.service.consul A", "NXDOMAIN"),
         ("web.service.dc2.consul A", "SERVFAIL"),
         ("db.example A", "SERVFAIL"),

@@ -18,7 +18,7 @@ from dns.rdtypes.IN.AAAA import AAAA
 from dns.rdtypes.IN.SRV import SRV
 
 from coordinator.agent.instances import NODE, NODE_ADDRESS, warning_weight_of
-from coordinator_sdk.protocol.services import PASSING, WARNING
+from coordinator_sdk.protocol.services import PASSING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -81,7 +81,7 @@ class Zone:
         else:
             name, tag = labels[-1], ".".join(labels[:-1])
         tagged = self._view.instances(name, frozenset([tag] if tag else []))
-        instances = [instance for instance in tagged if instance.status in (PASSING, WARNING)]
+        instances = [instance for instance in tagged if instance._receives_traffic()]
         if not instances:
             return Rcode.NXDOMAIN, ()
         random.shuffle(instances)

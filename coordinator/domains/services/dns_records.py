@@ -163,7 +163,7 @@ def _encoded_records(value: bytes) -> tuple[tuple[bytes, bytes], ...]:
     instance = model.decode_instance(value)
     service = instance.service
     is_valid_label = _LABEL.fullmatch(service) is not None and service not in (_TCP, _TAG)
-    if not is_valid_label or instance.status not in model.DEFAULT_STATUSES or not instance.weight:
+    if not is_valid_label or not instance._receives_traffic():
         return ()
     text = {"text": _text_of(instance)}
     records = ((_OLD_TEXT, text), (_HOST, _host_record(instance)), (_TEXT, text))

@@ -134,6 +134,10 @@ class Instance(Struct, array_like=True, gc=False):
     status_after_probe: str = ""
     sources: StatusSources | None = None
 
+    def _receives_traffic(self) -> bool:
+        """Return whether calls by name, DNS and the agent may direct callers to this instance."""
+        return self.status in (PASSING, WARNING) and self.weight > 0
+
 
 class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.register"):
     """Register an instance, or replace its registration.
