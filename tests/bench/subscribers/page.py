@@ -14,7 +14,7 @@ RECORDED = Path(__file__).with_name("results.json")
 BUSY_PERCENT = 20
 """The CPU use of other programs, in percent of one core, from which the page mentions it."""
 BUSY_WARNING = (
-    "**Other programs kept the machine busy during these runs.** The times include waiting for a "
+    "**Other programs kept the machine busy in some of these runs.** The times include waiting for a "
     "core, and the load varied, so they do not show which system is faster."
 )
 TITLES = {
