@@ -14,8 +14,8 @@ RECORDED = Path(__file__).with_name("results.json")
 BUSY_PERCENT = 20
 """The CPU use of other programs, in percent of one core, from which the page mentions it."""
 BUSY_WARNING = (
-    "**Other programs kept the machine busy in some of these runs.** The times include waiting for a "
-    "core, and the load varied, so they do not show which system is faster."
+    "**Other programs kept the machine busy in some of these runs.** The times include waiting "
+    "for a core, and the load varied, so they do not show which system is faster."
 )
 TITLES = {
     "wildcard": "One wildcard over {size:,} topics, disconnected for {outage:g} s",
