@@ -7,11 +7,12 @@ import re
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from msgspec import Struct
+from msgspec import Struct, json
 from msgspec.structs import replace
 
 from coordinator.agent.errors import Refusal, unsupported
 from coordinator.agent.fields import Fields, is_blank
+from coordinator.domains.services.registration_rules import METADATA_VALUE_BYTES_MAX
 from coordinator_sdk.protocol.services import CRITICAL, GRPC, HTTP, PASSING, TCP, WARNING
 
 TTL: Final = "ttl"
@@ -55,6 +56,13 @@ class CheckDefinition(Struct, frozen=True):
     tls_server_name: str
 
 
+class TaggedAddress(Struct, frozen=True, rename="pascal"):
+    """A further address of a service, which only clients interpret; Kratos stores URLs in it."""
+
+    address: str
+    port: int
+
+
 class ServiceDefinition(Struct, frozen=True):
     """A service of this host; ``address`` is empty for the advertised one."""
 
@@ -67,6 +75,7 @@ class ServiceDefinition(Struct, frozen=True):
     weight: int
     warning_weight: int
     checks: list[CheckDefinition]
+    tagged_addresses: dict[str, TaggedAddress] = {}
 
 
 def with_checks(service: ServiceDefinition, *lists: list[CheckDefinition]) -> ServiceDefinition:
@@ -115,6 +124,7 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
         weight=weights.count("Passing", 1),
         warning_weight=weights.count("Warning", 1),
         checks=checks,
+        tagged_addresses=_parse_tagged_addresses(fields.take("TaggedAddresses", object, {})),
     )
     if service.address in ("0.0.0.0", "::", "[::]"):
         raise Refusal(
@@ -131,6 +141,21 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
     return service
 
 
+def _parse_tagged_addresses(value: object) -> dict[str, TaggedAddress]:
+    if is_blank(value):
+        return {}
+    if not isinstance(value, dict):
+        raise Refusal("TaggedAddresses: expected a JSON object")
+    addresses = {}
+    for tag, entry in sorted(value.items()):
+        fields = Fields(entry or {}, "an entry of TaggedAddresses")
+        addresses[tag] = TaggedAddress(fields.text("Address"), fields.count("Port"))
+        fields.refuse_rest()
+    if len(json.encode(addresses)) > METADATA_VALUE_BYTES_MAX:
+        raise Refusal(f"TaggedAddresses: must be at most {METADATA_VALUE_BYTES_MAX} bytes of JSON")
+    return addresses
+
+
 def parse_added_check(value: object, *, is_file: bool = False) -> tuple[str, CheckDefinition]:
     """Validate a check that is registered by itself; return its service's id, and the check.
 
@@ -138,6 +163,7 @@ def parse_added_check(value: object, *, is_file: bool = False) -> tuple[str, Che
         Refusal: It is invalid, or asks for something that the agent does not support.
     """
     fields = Fields(value, "a check")
+    _refuse_script(fields)
     name, service = fields.text("Name"), fields.text("ServiceID")
     if not name and is_file:
         name = fields.text("ID")
@@ -148,12 +174,19 @@ def parse_added_check(value: object, *, is_file: bool = False) -> tuple[str, Che
     return service, _parse_check(fields, service, name, name)
 
 
+def _refuse_script(fields: Fields) -> None:
+    for name in ("Args", "ScriptArgs", "Script", "DockerContainerID"):
+        if fields.take(name, object, None):
+            raise unsupported(
+                f"script checks (the field {name!r}): give the service a TTL check, and report "
+                "the script's result to it, as shown in docs/howto/agent.md#script-checks"
+            )
+
+
 def _parse_check(
     fields: Fields, service: str, default_id: str, default_name: str
 ) -> CheckDefinition:
-    for name in ("Args", "ScriptArgs", "Script", "DockerContainerID"):
-        if fields.take(name, object, None):
-            raise unsupported(f"script checks (the field {name!r})")
+    _refuse_script(fields)
     if fields.text("ServiceID") not in ("", service):
         logger.warning("ServiceID is ignored in a check that is part of the service %r", service)
     targets = {kind: target for kind in (HTTP, TCP, GRPC) if (target := fields.text(kind.upper()))}

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.agent.definitions import RESERVED_META
+import msgspec
+
+from coordinator.agent.definitions import RESERVED_META, TaggedAddress
 from coordinator_sdk.protocol.services import Instance, ServiceRegister
 
 if TYPE_CHECKING:
@@ -14,6 +16,7 @@ if TYPE_CHECKING:
 NODE: Final = f"{RESERVED_META}node"
 NODE_ADDRESS: Final = f"{RESERVED_META}address"
 WARNING_WEIGHT: Final = f"{RESERVED_META}warning-weight"
+TAGGED_ADDRESSES: Final = f"{RESERVED_META}tagged-addresses"
 
 
 def registration_of(
@@ -23,6 +26,8 @@ def registration_of(
     metadata = {**service.meta, NODE: settings.node, NODE_ADDRESS: settings.advertise}
     if service.warning_weight != 1:
         metadata[WARNING_WEIGHT] = str(service.warning_weight)
+    if service.tagged_addresses:
+        metadata[TAGGED_ADDRESSES] = msgspec.json.encode(service.tagged_addresses).decode()
     return ServiceRegister(
         namespace=settings.namespace,
         service=service.name,
@@ -57,3 +62,12 @@ def warning_weight_of(instance: Instance) -> int:
     text = instance.metadata.get(WARNING_WEIGHT, "")
     is_number = text.isdecimal() and len(text) <= 5  # Any client can write metadata.
     return min(int(text), 0xFFFF) if is_number else 1
+
+
+def tagged_addresses_of(instance: Instance) -> dict[str, TaggedAddress]:
+    """Return the further addresses with which an instance was registered."""
+    text = instance.metadata.get(TAGGED_ADDRESSES)
+    try:
+        return msgspec.json.decode(text, type=dict[str, TaggedAddress]) if text else {}
+    except (ValueError, RecursionError):  # Any client can write metadata.
+        return {}

@@ -130,7 +130,7 @@ def test_keys(agent):
         ("GET health/connect/x", 501, "Connect"),
         ("PUT catalog/register", 501, "catalog/register"),
         ("GET health/service/x?filter=a", 400, "filters"),
-        ("GET health/service/x?near=_agent", 400, "near"),
+        ("GET health/service/x?node-meta=rack:1", 400, "node-meta"),
         ("GET health/service/x?dc=dc2", 400, "datacenters"),
         ("GET health/service/x?token=t", 400, "ACLs"),
         ("GET health/service/x?index=x", 400, "index"),

@@ -152,6 +152,9 @@ async def test_the_role_in_the_manual_is_enough(member, tmp_path, monkeypatch):
         agent.until_live()
         agent.register("web")
         block_until("the instance", lambda: agent.passing("web"))
+        # Spring's health indicator makes these two requests.
+        assert agent.http.get("status/leader").status_code == 200
+        assert "web" in agent.get("catalog/services")
         renamed = agent.http.put("agent/service/register", json={"ID": "web", "Name": "other"})
         assert renamed.status_code == 403
         assert agent.passing("web") == ["web"]

@@ -51,9 +51,10 @@ INTERFACE = [
     ),
     Allowed(
         "services transports",
-        "_pick_again _record_response _abandon _snapshot",
+        "_call_picker _pick_if_known _record_unreachable _record_response _abandon _snapshot",
         "The gRPC and httpx adapters report each attempt to the picker.",
     ),
+    Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
     Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
     Allowed("_connection", "_path _read_file", "A connection follows its credential's file."),

@@ -39,8 +39,10 @@ _MISSING_PARAMETERS: Final = {
     "acquire": "sessions",
     "release": "sessions",
 }
-_UNSET_WHEN_EMPTY: Final = ("filter", "token", "near", "node-meta", "ns", "partition", "peer", "dc")
+_UNSET_WHEN_EMPTY: Final = ("filter", "token", "node-meta", "ns", "partition", "peer", "dc")
 """Parameters that clients send without a value when they do not use them."""
+_ALWAYS_ACCEPTED: Final = ("pretty", "wait", "near")
+"""Parameters that never change which data is returned, and that Go clients send by default."""
 
 
 class Application:
@@ -87,7 +89,7 @@ class Application:
 
     def _check_parameters(self, query: Query, endpoint: Endpoint) -> None:
         for name, value in query.query_params.multi_items():
-            if name in endpoint.parameters or name == "pretty":
+            if name in endpoint.parameters or name in _ALWAYS_ACCEPTED:
                 continue
             if (not value and name in _UNSET_WHEN_EMPTY) or value == self._defaults.get(name):
                 continue

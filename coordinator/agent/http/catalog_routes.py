@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import asyncio
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -18,6 +19,7 @@ from coordinator.agent.http.queries import (
     json_answer,
 )
 from coordinator.agent.instances import id_of, node_of
+from coordinator_sdk.errors import CoordinatorError, PermissionDenied
 from coordinator_sdk.protocol.services import PASSING
 
 if TYPE_CHECKING:
@@ -34,6 +36,9 @@ if TYPE_CHECKING:
     from coordinator.agent.waiting import Waiters
     from coordinator_sdk.protocol.cluster import MemberInfo
     from coordinator_sdk.protocol.services import Instance
+
+LEADER_SECONDS: Final = 1.0
+"""How long the lookup of the leader may delay a caller's health check."""
 
 
 class CatalogRoutes:
@@ -54,6 +59,7 @@ class CatalogRoutes:
         self._waiters = waiters
         self._render = renderer
         self._view = view
+        self._may_read_cluster = True
 
     def routes(self) -> list[Endpoint]:
         """Return the routes."""
@@ -107,6 +113,8 @@ class CatalogRoutes:
         def build() -> list[Json]:
             render, entries = self._render, []
             for instance in self._instances(name, tags):
+                if only_passing and not instance._receives_traffic():
+                    continue
                 checks = [render.node_check(node_of(instance)), *render.checks(instance)]
                 if not only_passing or all(check["Status"] == PASSING for check in checks):
                     node, service = render.node(instance), render.service(instance)
@@ -179,12 +187,28 @@ class CatalogRoutes:
         return json_answer([self._settings.datacenter])
 
     async def _leader(self, query: Query) -> Response:
-        if not self._cluster.is_live:
-            return json_answer("")
+        """Never fail, because Spring reports its own service as down if this request does."""
+        leader = None
+        if self._cluster.is_live and self._may_read_cluster:
+            leader = await self._find_leader()
+        if leader is None and self._cluster.is_live:
+            leader = urlsplit(self._cluster.client.endpoint).netloc
+        return json_answer(leader or "")
+
+    async def _find_leader(self) -> str | None:
+        """Return the leader's address; empty without a leader, and None if the lookup fails."""
         cluster = self._cluster.client.cluster
-        leader = (await cluster.status()).leader
-        members = await cluster.members()
-        return json_answer(next((_address(m) for m in members if m.member == leader), ""))
+        try:
+            async with asyncio.timeout(LEADER_SECONDS):
+                leader = (await cluster.status()).leader
+                members = await cluster.members()
+        except PermissionDenied:
+            # Otherwise, the cluster would record a denial for every health check.
+            self._may_read_cluster = False
+            return None
+        except (CoordinatorError, TimeoutError):
+            return None
+        return next((_address(m) for m in members if m.member == leader), "")
 
     async def _peers(self, query: Query) -> Response:
         members = await self._cluster.client.cluster.members()

@@ -6,14 +6,21 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from coordinator.agent.definitions import RESERVED_META, SEVERITY
-from coordinator.agent.instances import NODE, id_of, node_address_of, node_of, warning_weight_of
+from coordinator.agent.instances import (
+    NODE,
+    id_of,
+    node_address_of,
+    node_of,
+    tagged_addresses_of,
+    warning_weight_of,
+)
 from coordinator.agent.registry import OWN_REASON
 from coordinator_sdk.protocol.services import CRITICAL, PASSING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.agent.definitions import ServiceDefinition
+    from coordinator.agent.definitions import ServiceDefinition, TaggedAddress
     from coordinator.agent.registry import LocalService, Registry
     from coordinator.agent.settings import Settings
     from coordinator_sdk.protocol.services import Instance
@@ -23,6 +30,10 @@ Json = dict[str, Any]
 
 def _indexes(revision: int) -> Json:
     return {"CreateIndex": revision, "ModifyIndex": revision}
+
+
+def _tagged(addresses: dict[str, TaggedAddress]) -> Json:
+    return {"TaggedAddresses": addresses} if addresses else {}
 
 
 def _check(
@@ -90,6 +101,7 @@ class Renderer:
             "Tags": instance.tags,
             "Address": instance.address,
             "Port": instance.port,
+            **_tagged(tagged_addresses_of(instance)),
             "Meta": {k: v for k, v in metadata.items() if not k.startswith(RESERVED_META)},
             "Weights": {"Passing": instance.weight, "Warning": warning_weight_of(instance)},
             "EnableTagOverride": False,
@@ -111,6 +123,7 @@ class Renderer:
             "Tags": service.tags,
             "Address": service.address,
             "Port": service.port,
+            **_tagged(service.tagged_addresses),
             "Meta": service.meta,
             "Weights": {"Passing": service.weight, "Warning": service.warning_weight},
             "EnableTagOverride": False,

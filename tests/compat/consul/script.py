@@ -320,7 +320,20 @@ UNSUPPORTED = [
     *refused("a script check", Check={"Args": ["true"], "Interval": "1h"}),
     *refused("Connect", Connect={"Native": True}),
     *refused("EnableTagOverride", EnableTagOverride=True),
-    *refused("TaggedAddresses", TaggedAddresses={"wan": {"Address": "127.0.0.4", "Port": 1}}),
 ]
 
-SCRIPT = [*EMPTY, *REGISTRATION, *QUERIES, *BLOCKING, *KEYS, *ERRORS, *UNSUPPORTED]
+# Consul adds no tagged addresses of its own to a service without an address.
+GO_CLIENTS = [
+    Step(
+        "PUT agent/service/register?wait=5000ms",
+        {"Name": "kratos", "TaggedAddresses": {"grpc": {"Address": "grpc://host:1", "Port": 1}}},
+    ),
+    *steps(
+        "GET agent/service/kratos?wait=5000ms",
+        "GET health/service/kratos?near=_agent&passing=1&wait=5000ms",
+        "GET catalog/service/kratos?near=_agent",
+        "PUT agent/service/deregister/kratos?wait=5000ms",
+    ),
+]
+
+SCRIPT = [*EMPTY, *REGISTRATION, *QUERIES, *BLOCKING, *KEYS, *ERRORS, *GO_CLIENTS, *UNSUPPORTED]
