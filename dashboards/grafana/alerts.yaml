@@ -93,12 +93,14 @@ groups:
           action: "Check the members' disks and CPU, and look for clients that send many requests."
           page: howto/alerts.md#coordinatorslowrequests
       - alert: CoordinatorCertificateExpires
-        expr: min by (job, instance, port, file) (coordinator_tls_expiry_timestamp_seconds) - time() < 14 * 86400
+        expr: >-
+          min by (job, instance, port, file) (coordinator_tls_expiry_timestamp_seconds) - time() < 14 * 86400
+          or min by (job, client) (coordinator_tls_client_expiry_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.port }} port's {{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Connections to that port will fail once the certificate expires."
-          action: "Replace the file. The member reloads it without a restart."
+          summary: "{{ if $labels.client }}The certificate of the client {{ $labels.client }}{{ else }}The {{ $labels.port }} port's {{ $labels.file }} on {{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
+          description: "New connections that use the certificate will fail once it expires."
+          action: "Replace the file. A member reloads it without a restart. A client presents it when it reconnects."
           page: howto/alerts.md#coordinatorcertificateexpires
       - alert: CoordinatorBackupFails
         expr: coordinator_backup_failed == 1

@@ -118,6 +118,10 @@ DRILLS: dict[str, dict[str, str]] = {
 
 OTHER_DRILLS = [
     (
+        "CoordinatorCertificateExpires",
+        {series("coordinator_tls_client_expiry_timestamp_seconds", client="CN=app"): f"{DAY}x30"},
+    ),
+    (
         "CoordinatorLongWait",
         {series("coordinator_holder_stuck_seconds", domain="locks"): "0+60x30"},
     ),

@@ -150,7 +150,7 @@ def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
     if verb == "revoke":
         return [
             f"{folder}: revoked and deleted the certificates of {', '.join(names)}.",
-            "Copy revoked.crl to every member's --client-crl-file. Open connections stay open.",
+            "Copy revoked.crl to every member's --client-crl-file. Open connections then close.",
         ]
     if verb == "drop-ca":
         files = " and ".join(f"{name}.pem" for name in names)

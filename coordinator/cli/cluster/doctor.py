@@ -334,6 +334,14 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
                 f"expires in {output.span(left)}" if left > 0 else "has expired",
                 "" if level == "ok" else "Renew the certificate. See `coordctl certs --help`.",
             )
+        elif name == "coordinator_tls_client_expiry_timestamp_seconds":
+            # Like every finding about an application, this never changes the exit status.
+            yield Finding(
+                "warn",
+                f"{report.url} certificate {labels}",
+                f"expires in {output.span(value - now)}" if value > now else "has expired",
+                "Give the client a renewed certificate, and restart it so that it reconnects.",
+            )
 
 
 def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:

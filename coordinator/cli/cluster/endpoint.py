@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_SAMPLE = re.compile(r"^(\w+)(?:\{([^}]*)\})? (\S+)$", re.MULTILINE)
+_SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 HEALTH_KEY = b"health"
 HEALTH_TITLES = ("ENDPOINT", "HEALTH", "TOOK", "ERROR")
 STATUS_TITLES = (

@@ -95,7 +95,7 @@ class Dialler:
                 partial(self._open, address, credentials, *socket_address)
                 for socket_address in await addresses_of(address.host, address.port)
             ]
-            connection, tls = await first_of(attempts, lambda late: late[0].abort())
+            connection, transport = await first_of(attempts, lambda late: late[0].abort())
         except ConnectionRefusedError:
             raise ConnectionsRefused(f"{url}: connection refused") from None
         except OSError as error:
@@ -104,7 +104,8 @@ class Dialler:
                 raise Misconfigured(f"{url}: {error}") from None
             kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
             raise kind(f"{url}: {error}") from None
-        if credentials and (problem := credentials.rejection_reason(tls)):
+        # A closed transport may have lost its TLS object; `_greet` reports such a connection.
+        if credentials and connection.is_open and (problem := credentials.admit(transport)):
             connection.abort()
             raise Misconfigured(f"{url}: {problem}")
         return connection
@@ -115,8 +116,8 @@ class Dialler:
         credentials: TlsCredentials | None,
         family: socket.AddressFamily,
         socket_address: tuple[Any, ...],
-    ) -> tuple[PeerConnection, Any]:
-        """Connect to one address of a host; return the connection and its TLS object, if any."""
+    ) -> tuple[PeerConnection, asyncio.Transport]:
+        """Connect to one address of a host; return the connection and its transport."""
         transport, connection = await asyncio.get_running_loop().create_connection(
             partial(PeerConnection, self.limits, self._connections),
             str(socket_address[0]),
@@ -125,7 +126,7 @@ class Dialler:
             ssl=credentials.client if credentials else None,
             server_hostname=address.host if credentials else None,
         )
-        return connection, transport.get_extra_info("ssl_object")
+        return connection, transport
 
     async def _greet(
         self, connection: PeerConnection, hello: PeerHello, on_frame: Callable[[int, bytes], None]

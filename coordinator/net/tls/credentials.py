@@ -5,15 +5,17 @@ from __future__ import annotations
 import logging
 import os
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from coordinator.config import ConfigError
 from coordinator.net.tls.admission import rejection_reason
+from coordinator.net.tls.connections import OpenConnections
 from coordinator.net.tls.contexts import client_context, server_context
-from coordinator.net.tls.material import Material, read_material, subject_of
+from coordinator.net.tls.material import Material, notice_of, read_material, subject_of
 
 if TYPE_CHECKING:
+    import asyncio
     import ssl
     from collections.abc import Callable
 
@@ -21,8 +23,6 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("coordinator.tls")
 
-EXPIRY_NOTICE: Final = timedelta(days=30)
-"""Warn this long before a certificate expires, or in the last third of a shorter lifetime."""
 REPEAT_SECONDS: Final = 86_400
 """Time between two expiry warnings."""
 
@@ -52,6 +52,7 @@ class TlsCredentials:
         self.reloads = 0
         self.failures = 0
         self._wall_s = wall_s
+        self._connections = OpenConnections()
         self._checked_stamps = self._stamps()
         self._failed_stamps: tuple[object, ...] | None = None
         """Stamps of files that failed to load once; they may still be being written."""
@@ -62,14 +63,29 @@ class TlsCredentials:
     def refresh(self) -> None:
         """Reload the files if they have changed; keep the old ones if the new ones are invalid.
 
-        This is cheap while nothing has changed: call it about once a second. Open connections are
-        unaffected. Invalid files are reported only at the second call: at the first, they may be
-        half written, or only one of certificate and key may have been replaced.
+        This is cheap while nothing has changed: call it about once a second. A reload closes the
+        connections of revoked certificates. Invalid files are reported only at the second call: at
+        the first, they may be half written, or only one of certificate and key may have been
+        replaced.
         """
+        self._connections.forget_closed()
         stamps = self._stamps()
         if stamps != self._checked_stamps:
             self._reload(stamps)
         self._warn()
+
+    def admit(self, transport: asyncio.Transport) -> str:
+        """Admit a connection until its certificate is revoked, or return why it is rejected."""
+        connection = transport.get_extra_info("ssl_object")
+        problem = self.rejection_reason(connection)
+        if not problem and self.port.ca_file:
+            self._connections.add(transport, connection.getpeercert(binary_form=True))
+        return problem
+
+    def expiring_clients_s(self) -> dict[str, float]:
+        """Return the Unix time of expiry for connected clients that are due for renewal."""
+        # Peers report their own files.
+        return {} if self.port.is_peer else self._connections.expiring(self._wall_s())
 
     def rejection_reason(self, connection: ssl.SSLObject | ssl.SSLSocket | None) -> str:
         """Return why a connection is rejected; empty if it is admitted.
@@ -126,6 +142,13 @@ class TlsCredentials:
             subject_of(certificate),
             f"{certificate.not_valid_after_utc:%Y-%m-%d %H:%M:%S}",
         )
+        if closed := self._connections.close_revoked(self._material.revoked):
+            logger.warning(
+                "closing connections with revoked certificates on the %s port: %d, including %s",
+                self.port.name,
+                closed.total(),
+                "; ".join(f"{count} of {subject}" for subject, count in closed.most_common(5)),
+            )
 
     def _warn(self) -> None:
         """Warn, once a day, of expiring certificates and outdated revocation lists."""
@@ -138,8 +161,7 @@ class TlsCredentials:
         for file, certificates in (("cert", material.chain), ("ca", material.authorities)):
             for certificate in certificates:
                 last = certificate.not_valid_after_utc
-                notice = min(EXPIRY_NOTICE, (last - certificate.not_valid_before_utc) / 3)
-                if now > last - notice:
+                if now > last - notice_of(certificate):
                     logger.warning(
                         "%s: %s %s on %s UTC",
                         self.port.flag(file),

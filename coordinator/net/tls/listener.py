@@ -273,7 +273,7 @@ class _Admission(asyncio.Protocol):
         connected = cast("asyncio.Transport", transport)
         listener = self._listener
         connection = connected.get_extra_info("ssl_object")
-        problem = listener.credentials.rejection_reason(connection)
+        problem = listener.credentials.admit(connected)
         if not problem:
             protocol: Any = listener.make()
             connected.set_protocol(protocol)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 _ANY: Final = ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE
 SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
+EXPIRY_NOTICE: Final = timedelta(days=30)
+"""Warn this long before a certificate expires, or in the last third of a shorter lifetime."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,6 +204,12 @@ def hosts_of(certificate: x509.Certificate) -> list[str]:
         return []
     addresses = [str(address) for address in names.get_values_for_type(x509.IPAddress)]
     return [*names.get_values_for_type(x509.DNSName), *addresses]
+
+
+def notice_of(certificate: x509.Certificate) -> timedelta:
+    """Return how long before a certificate's expiry the warnings start."""
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    return min(EXPIRY_NOTICE, lifetime / 3)
 
 
 def subject_of(certificate: x509.Certificate) -> str:

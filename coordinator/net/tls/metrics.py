@@ -33,6 +33,16 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
         expiries,
         ("port", "file"),
     )
+    metrics.gauge(
+        "coordinator_tls_client_expiry_timestamp_seconds",
+        "Expiry time of a connected client's certificate, once it is due for renewal.",
+        lambda: [
+            ((("client", subject),), at_s)
+            for port in ports()
+            for subject, at_s in port.expiring_clients_s().items()
+        ],
+        ("client",),
+    )
     metrics.counter(
         "coordinator_tls_reloads_total",
         "Successful reloads of changed certificate files.",

@@ -110,3 +110,23 @@ async def test_a_wrong_certificate_is_reported_as_such(
     if "mismatch" in reason:
         await until(lambda: "TLS handshake failed" in caplog.text)
     assert "too long" not in caplog.text
+
+
+async def test_revocation_closes_the_links_in_both_directions(
+    machine: Machine, tmp_path: Path
+) -> None:
+    """A member stops sending to a revoked peer, and stops receiving from it."""
+    authority = SigningAuthority(tmp_path)
+    ours = TlsCredentials(
+        authority.port("peer", authority.issue("one"), crl_file=authority.revoke())
+    )
+    files = authority.issue("two")
+    one = await machine.member(1, credentials=ours)
+    two = await machine.member(2, credentials=TlsCredentials(authority.port("peer", files)))
+    connect(one, two)
+    await one.until_linked(two)
+    await two.until_linked(one)
+    authority.revoke(files[0])
+    ours.refresh()
+    await until(lambda: not one.network.send(2, b"out") and not two.network.send(1, b"in"))
+    assert one.frames == two.frames == []

@@ -1,0 +1,92 @@
+"""The open connections of a port, with the certificates that their remote ends presented.
+
+Connections are tracked by transport, below the application's protocols, so one rule covers HTTP,
+WebSockets, gRPC and peers. A certificate is parsed when its connection opens, not at each check.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import math
+import warnings
+from collections import Counter
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+from cryptography import x509
+
+from coordinator.net.tls.material import notice_of, subject_of
+
+CLOSED_PER_TURN: Final = 32
+"""Thousands of connections can share a certificate; closing all at once would pause the member."""
+SHORT_LIFETIME: Final = timedelta(days=31)
+"""Certificates with a shorter lifetime are always near their expiry, so it is not reported."""
+REPORTED_MAX: Final = 25
+"""The most subjects that are reported as expiring; each becomes a time series."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Presented:
+    """What is kept of a remote end's certificate; times are Unix times."""
+
+    subject: str
+    issuer_and_serial: tuple[bytes, int]
+    expiry_s: float
+    reported_from_s: float
+
+
+class OpenConnections:
+    """The admitted connections of one port, both incoming and outgoing."""
+
+    def __init__(self) -> None:
+        self._open: dict[asyncio.Transport, _Presented] = {}
+
+    def add(self, transport: asyncio.Transport, presented: bytes) -> None:
+        """Track a connection whose certificate, given in DER, has been admitted."""
+        with warnings.catch_warnings():
+            # Oddities such as a three-letter country code are harmless.
+            warnings.simplefilter("ignore")
+            certificate = x509.load_der_x509_certificate(presented)
+            expiry = certificate.not_valid_after_utc
+            is_short_lived = expiry - certificate.not_valid_before_utc < SHORT_LIFETIME
+            self._open[transport] = _Presented(
+                subject_of(certificate),
+                (certificate.issuer.public_bytes(), certificate.serial_number),
+                expiry.timestamp(),
+                math.inf if is_short_lived else (expiry - notice_of(certificate)).timestamp(),
+            )
+
+    def forget_closed(self) -> None:
+        """Release the connections that have ended."""
+        for transport in [each for each in self._open if each.is_closing()]:
+            del self._open[transport]
+
+    def close_revoked(self, revoked: frozenset[tuple[bytes, int]]) -> Counter[str]:
+        """Start to close the connections of revoked certificates; count them by subject."""
+        transports = [
+            transport
+            for transport, presented in self._open.items()
+            if presented.issuer_and_serial in revoked
+        ]
+        counts = Counter(self._open.pop(transport).subject for transport in transports)
+        _abort_in_turns(transports)
+        return counts
+
+    def expiring(self, now_s: float) -> dict[str, float]:
+        """Return the earliest expiry of each subject that is due for renewal, soonest first."""
+        earliest: dict[str, float] = {}
+        for transport, presented in self._open.items():
+            if now_s > presented.reported_from_s and not transport.is_closing():
+                known_s = earliest.get(presented.subject, math.inf)
+                earliest[presented.subject] = min(known_s, presented.expiry_s)
+        return dict(heapq.nsmallest(REPORTED_MAX, earliest.items(), key=lambda item: item[::-1]))
+
+
+def _abort_in_turns(transports: list[asyncio.Transport]) -> None:
+    for _ in range(min(CLOSED_PER_TURN, len(transports))):
+        # A TLS shutdown would send buffered data, and wait for the remote end.
+        transports.pop().abort()
+    if transports:
+        asyncio.get_running_loop().call_soon(_abort_in_turns, transports)
