@@ -95,10 +95,10 @@ groups:
       - alert: CoordinatorCertificateExpires
         expr: >-
           min by (job, instance, port, file) (coordinator_tls_expiry_timestamp_seconds) - time() < 14 * 86400
-          or min by (job, client) (coordinator_tls_client_expiry_timestamp_seconds) - time() < 14 * 86400
+          or min by (job, serial) (coordinator_tls_client_expiry_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "{{ if $labels.client }}The certificate of the client {{ $labels.client }}{{ else }}The {{ $labels.port }} port's {{ $labels.file }} on {{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
+          summary: "{{ if $labels.serial }}The client certificate with serial {{ $labels.serial }}{{ else }}The {{ $labels.port }} port's {{ $labels.file }} on {{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
           description: "New connections that use the certificate will fail once it expires."
           action: "Replace the file. A member reloads it without a restart. A client presents it when it reconnects."
           page: howto/alerts.md#coordinatorcertificateexpires

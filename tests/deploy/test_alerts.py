@@ -119,7 +119,7 @@ DRILLS: dict[str, dict[str, str]] = {
 OTHER_DRILLS = [
     (
         "CoordinatorCertificateExpires",
-        {series("coordinator_tls_client_expiry_timestamp_seconds", client="CN=app"): f"{DAY}x30"},
+        {series("coordinator_tls_client_expiry_timestamp_seconds", serial="1F"): f"{DAY}x30"},
     ),
     (
         "CoordinatorLongWait",

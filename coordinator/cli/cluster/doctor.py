@@ -338,9 +338,10 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
             # Like every finding about an application, this never changes the exit status.
             yield Finding(
                 "warn",
-                f"{report.url} certificate {labels}",
+                f"{report.url} client certificate {labels}",
                 f"expires in {output.span(value - now)}" if value > now else "has expired",
-                "Give the client a renewed certificate, and restart it so that it reconnects.",
+                "The member's log names the client with this serial number. Give it a renewed "
+                "certificate, and restart it so that it reconnects.",
             )
 
 

@@ -13,6 +13,7 @@ import warnings
 from collections import Counter
 from dataclasses import dataclass
 from datetime import timedelta
+from operator import attrgetter
 from typing import Final
 
 from cryptography import x509
@@ -21,14 +22,16 @@ from coordinator.net.tls.material import notice_of, subject_of
 
 CLOSED_PER_TURN: Final = 32
 """Thousands of connections can share a certificate; closing all at once would pause the member."""
-SHORT_LIFETIME: Final = timedelta(days=31)
+SHORT_LIFETIME: Final = timedelta(days=1)
 """Certificates with a shorter lifetime are always near their expiry, so it is not reported."""
+NOTICE_MIN: Final = timedelta(days=14)
+"""The threshold of the bundled alert, which also applies to the members' certificates."""
 REPORTED_MAX: Final = 25
-"""The most subjects that are reported as expiring; each becomes a time series."""
+"""The most certificates that are reported as expiring; each becomes a time series."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Presented:
+class Presented:
     """What is kept of a remote end's certificate; times are Unix times."""
 
     subject: str
@@ -36,12 +39,17 @@ class _Presented:
     expiry_s: float
     reported_from_s: float
 
+    @property
+    def serial(self) -> str:
+        """The serial number, in hexadecimal."""
+        return f"{self.issuer_and_serial[1]:X}"
+
 
 class OpenConnections:
     """The admitted connections of one port, both incoming and outgoing."""
 
     def __init__(self) -> None:
-        self._open: dict[asyncio.Transport, _Presented] = {}
+        self._open: dict[asyncio.Transport, Presented] = {}
 
     def add(self, transport: asyncio.Transport, presented: bytes) -> None:
         """Track a connection whose certificate, given in DER, has been admitted."""
@@ -51,11 +59,12 @@ class OpenConnections:
             certificate = x509.load_der_x509_certificate(presented)
             expiry = certificate.not_valid_after_utc
             is_short_lived = expiry - certificate.not_valid_before_utc < SHORT_LIFETIME
-            self._open[transport] = _Presented(
+            notice = max(notice_of(certificate), NOTICE_MIN)
+            self._open[transport] = Presented(
                 subject_of(certificate),
                 (certificate.issuer.public_bytes(), certificate.serial_number),
                 expiry.timestamp(),
-                math.inf if is_short_lived else (expiry - notice_of(certificate)).timestamp(),
+                math.inf if is_short_lived else (expiry - notice).timestamp(),
             )
 
     def forget_closed(self) -> None:
@@ -74,14 +83,14 @@ class OpenConnections:
         _abort_in_turns(transports)
         return counts
 
-    def expiring(self, now_s: float) -> dict[str, float]:
-        """Return the earliest expiry of each subject that is due for renewal, soonest first."""
-        earliest: dict[str, float] = {}
-        for transport, presented in self._open.items():
-            if now_s > presented.reported_from_s and not transport.is_closing():
-                known_s = earliest.get(presented.subject, math.inf)
-                earliest[presented.subject] = min(known_s, presented.expiry_s)
-        return dict(heapq.nsmallest(REPORTED_MAX, earliest.items(), key=lambda item: item[::-1]))
+    def expiring(self, now_s: float) -> list[Presented]:
+        """Return the certificates in use that are due for renewal, soonest first."""
+        due = {
+            presented.issuer_and_serial: presented
+            for transport, presented in self._open.items()
+            if now_s > presented.reported_from_s and not transport.is_closing()
+        }
+        return heapq.nsmallest(REPORTED_MAX, due.values(), key=attrgetter("expiry_s"))
 
 
 def _abort_in_turns(transports: list[asyncio.Transport]) -> None:

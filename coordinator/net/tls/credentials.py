@@ -53,6 +53,7 @@ class TlsCredentials:
         self.failures = 0
         self._wall_s = wall_s
         self._connections = OpenConnections()
+        self._expiring_clients_s: dict[str, float] = {}
         self._checked_stamps = self._stamps()
         self._failed_stamps: tuple[object, ...] | None = None
         """Stamps of files that failed to load once; they may still be being written."""
@@ -83,9 +84,23 @@ class TlsCredentials:
         return problem
 
     def expiring_clients_s(self) -> dict[str, float]:
-        """Return the Unix time of expiry for connected clients that are due for renewal."""
-        # Peers report their own files.
-        return {} if self.port.is_peer else self._connections.expiring(self._wall_s())
+        """Return the Unix time of expiry of the clients' certificates that are due for renewal.
+
+        The keys are serial numbers, because metrics need no login. The log names their subjects.
+        """
+        if self.port.is_peer:  # Peers report their own files.
+            return {}
+        expiring = self._connections.expiring(self._wall_s())
+        for certificate in expiring:
+            if certificate.serial not in self._expiring_clients_s:
+                logger.warning(
+                    "the certificate of the client %s (serial %s) is valid only until %s UTC",
+                    certificate.subject,
+                    certificate.serial,
+                    f"{datetime.fromtimestamp(certificate.expiry_s, UTC):%Y-%m-%d %H:%M:%S}",
+                )
+        self._expiring_clients_s = {each.serial: each.expiry_s for each in expiring}
+        return self._expiring_clients_s
 
     def rejection_reason(self, connection: ssl.SSLObject | ssl.SSLSocket | None) -> str:
         """Return why a connection is rejected; empty if it is admitted.

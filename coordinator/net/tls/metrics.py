@@ -37,11 +37,11 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
         "coordinator_tls_client_expiry_timestamp_seconds",
         "Expiry time of a connected client's certificate, once it is due for renewal.",
         lambda: [
-            ((("client", subject),), at_s)
+            ((("serial", serial),), at_s)
             for port in ports()
-            for subject, at_s in port.expiring_clients_s().items()
+            for serial, at_s in port.expiring_clients_s().items()
         ],
-        ("client",),
+        ("serial",),
     )
     metrics.counter(
         "coordinator_tls_reloads_total",

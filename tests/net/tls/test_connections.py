@@ -144,11 +144,12 @@ async def test_many_connections_are_closed_in_turns() -> None:
         (365, 29, True),
         (365, -1, True),
         (60, 25, False),
-        (30, 1, False),
-        (1, -1, False),
+        (30, 1, True),
+        (1, 1, True),
+        (0.5, -1, False),
     ],
 )
-def test_only_overdue_renewals_are_reported(days: int, left: int, is_reported: bool) -> None:
+def test_only_overdue_renewals_are_reported(days: float, left: int, is_reported: bool) -> None:
     """A short-lived certificate is not reported, even if its connection outlives it."""
     connections = OpenConnections()
     connections.add(Transport(), presented("app", days, left))
@@ -160,7 +161,7 @@ def test_a_client_is_reported_until_its_last_old_connection_ends() -> None:
     connections, stale = OpenConnections(), Transport()
     connections.add(stale, presented("app", 365, 1))
     connections.add(Transport(), presented("app", 365, 365))
-    assert list(connections.expiring(time.time())) == ["CN=app"]
+    assert [each.subject for each in connections.expiring(time.time())] == ["CN=app"]
     stale.abort()
     assert not connections.expiring(time.time())
     reference = weakref.ref(stale)
@@ -174,12 +175,15 @@ def test_the_most_urgent_clients_are_reported() -> None:
     connections = OpenConnections()
     for left in reversed(range(REPORTED_MAX + 2)):
         connections.add(Transport(), presented(str(left), 365, left))
-    assert list(connections.expiring(time.time())) == [f"CN={n}" for n in range(REPORTED_MAX)]
+    subjects = [each.subject for each in connections.expiring(time.time())]
+    assert subjects == [f"CN={n}" for n in range(REPORTED_MAX)]
 
 
 @pytest.mark.medium
 @pytest.mark.asyncio
-async def test_doctor_names_the_client_and_only_warns(tmp_path: Path) -> None:
+async def test_doctor_only_warns_and_only_the_log_names_the_client(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     """A client's certificate is a warning both before and after its expiry."""
     authority = Authority(tmp_path)
     issued = datetime.now(UTC) - timedelta(days=364)
@@ -191,4 +195,6 @@ async def test_doctor_names_the_client_and_only_warns(tmp_path: Path) -> None:
         report = await ask_member(context, url)
     for days in (0, 2):
         findings = list(run_checks([report], [], time.time() + days * 86_400))
-        assert [each.level for each in findings if "CN={app}" in each.check] == ["warn"]
+        assert [each.level for each in findings if "serial=" in each.check] == ["warn"]
+    assert "CN={app}" in caplog.text
+    assert "{app}" not in repr(report)
