@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the wheel in dist/, the coordinator user and the systemd unit on machines. Starts nothing.
+# Installs the wheel in dist/ with the packages in requirements.lock, the coordinator user and the
+# systemd unit on machines. Starts nothing. DEPLOY_PYTHON names the machines' interpreter.
 #   deploy/systemd/install.sh ADDRESS...
 set -euo pipefail
 : "${1:?usage: deploy/systemd/install.sh ADDRESS...}"
@@ -10,24 +11,54 @@ if [ ${#wheels[@]} -ne 1 ] || [ ! -f "${wheels[0]}" ]; then
     exit 1
 fi
 wheel=${wheels[0]#dist/}
-# Each release has its own directory, because a running member still imports modules from its own.
-release=/opt/coordinator-$(cut -d- -f2 <<<"$wheel")
+# Each installation has a new directory, because builds share version numbers, and because a
+# running member still imports modules from its own.
+release=/opt/coordinator-$(cut -d- -f2 <<<"$wheel")-$(date -u +%Y%m%dT%H%M%S)-$$
+variables=$(printf 'wheel=%q release=%q python=%q' "$wheel" "$release" "${DEPLOY_PYTHON:-python3}")
+
+steps='
+    set -e
+    umask 022
+    if ! "$python" -c "import sys; sys.exit(sys.version if sys.version_info < (3, 11) else 0)"; then
+        echo "$python is not Python 3.11 or later: name another interpreter in DEPLOY_PYTHON" >&2
+        exit 1
+    fi
+    mkdir -p /opt
+    mkdir "$release"
+    trap "rm -r $release" EXIT
+    trap "exit 1" HUP INT PIPE TERM
+    cd "$release"
+    tar -xof -
+    "$python" -m venv "$release"
+    bin/pip install --quiet --require-hashes --requirement requirements.lock
+    bin/pip install --quiet --no-deps "./$wheel"
+    bin/pip check
+
+    install -D -m 644 coordinator.sysusers /etc/sysusers.d/coordinator.conf
+    systemd-sysusers
+    install -d -m 700 /var/lib/coordinator /var/lib/coordinator/data
+    chown coordinator: /var/lib/coordinator /var/lib/coordinator/data
+
+    unit=/etc/systemd/system/coordinator.service
+    if [ -d /opt/coordinator ] && [ ! -L /opt/coordinator ]; then
+        # A manual installation is kept under a name that rollback.sh finds.
+        version=$(/opt/coordinator/bin/python -c "import coordinator; print(coordinator.__version__)") ||
+            version=unknown
+        [ ! -f $unit ] || cp $unit /opt/coordinator
+        mv -T /opt/coordinator "/opt/coordinator-$version-0"
+        echo "moved /opt/coordinator to /opt/coordinator-$version-0: restart what runs from it now" >&2
+    fi
+    trap - EXIT
+    install -D -m 644 coordinator.service $unit
+    ln -sfT "$release" /opt/coordinator
+    ln -sf /opt/coordinator/bin/coordinator /opt/coordinator/bin/coordctl /usr/local/bin/
+    systemctl daemon-reload'
 
 for host in "$@"; do
-    tar -cf - -C dist "$wheel" -C ../deploy/systemd coordinator.service coordinator.sysusers |
-        ssh "root@$host" "set -e
-            umask 022
-            python3 -m venv $release
-            cd $release
-            tar -xof -
-            bin/pip install --quiet ./$wheel
-            ln -sfT $release /opt/coordinator
-            ln -sf /opt/coordinator/bin/coordinator /opt/coordinator/bin/coordctl /usr/local/bin/
-            install -D -m 644 coordinator.sysusers /etc/sysusers.d/coordinator.conf
-            install -D -m 644 coordinator.service /etc/systemd/system/coordinator.service
-            systemd-sysusers
-            install -d -m 700 /var/lib/coordinator /var/lib/coordinator/data
-            chown coordinator: /var/lib/coordinator /var/lib/coordinator/data
-            systemctl daemon-reload"
-    echo "$host: installed $wheel"
+    if ! tar -cf - requirements.lock -C dist "$wheel" -C ../deploy/systemd coordinator.{service,sysusers} |
+        deploy/systemd/on_member "$host" "$variables $steps"; then
+        echo "$host: NOT installed" >&2
+        exit 1
+    fi
+    echo "$host: installed $wheel in $release"
 done

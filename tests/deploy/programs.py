@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 
-def program(repository: Path, path: str) -> Path:
-    """Return a program that `make compat-clients` fetches; the test skips where it is missing."""
+def program(repository: Path, path: str, command: str = "make compat-clients") -> Path:
+    """Return a program that ``command`` fetches; the test skips where it is missing."""
     folder = Path(os.environ.get("COMPAT_CLIENTS", repository / ".data/compat-clients"))
     if not (folder / path).is_file():
-        pytest.skip(f"{Path(path).name} is not installed: make compat-clients")
+        pytest.skip(f"{Path(path).name} is not installed: {command}")
     return folder / path

@@ -20,6 +20,8 @@ import psutil
 
 ABSOLUTE_PATH = re.compile(r"""(?<![^\s"'=<>])/(?!dev/)""")
 UNIT = "etc/systemd/system/coordinator.service"
+RESTARTS_LEFT = "restarts-left"
+"""If the site has this file, restarts fail after the number in it."""
 
 
 def confine(text: str, machine: Path) -> str:
@@ -42,10 +44,12 @@ def ssh(*arguments: str) -> int:
     """Run a command on a machine, without the caller's credentials and endpoints."""
     target, *words = arguments[1:] if arguments[0] == "-t" else arguments
     site = Path(os.environ["SITE"])
-    machine = site / target.removeprefix("root@")
+    user, _, host = target.partition("@")
+    machine = site / host
     environment = {
         "PATH": f"{site}/bin:{machine}/usr/local/bin:{os.defpath}",
         "HOME": str(machine),
+        "USER": user,
         **{name: value for name, value in os.environ.items() if name.endswith("_TIMEOUT")},
         "COORDCTL_ENDPOINTS": confine(os.environ["DEFAULT_ENDPOINT"], machine),
     }
@@ -72,12 +76,21 @@ def systemctl(*arguments: str) -> int:
         case ["stop", "coordinator"] | ["disable", "--now", "coordinator"]:
             _stop(machine)
         case ["restart", "coordinator"]:
+            _count_restart(machine.parent / RESTARTS_LEFT)
             _stop(machine)
             _start(machine, variables)
         case _:
             sys.exit(f"systemctl {arguments} is not simulated")
     saved.write_text(json.dumps(variables))
     return 0
+
+
+def _count_restart(limit: Path) -> None:
+    if limit.exists():
+        left = int(limit.read_text())
+        if not left:
+            sys.exit("the drill refuses this restart")
+        limit.write_text(str(left - 1))
 
 
 def _start(machine: Path, variables: dict[str, str]) -> None:

@@ -33,17 +33,25 @@ RECIPE_SECONDS = 300
 STAND_INS = {
     "ssh": f'exec "{sys.executable}" -P "{commands.__file__}" ssh "$@"',
     "systemctl": f'exec "{sys.executable}" -P "{commands.__file__}" systemctl "$@"',
-    "systemd-sysusers": "",
-    "chown": "",
+    "sudo": '[ "$1 $2" = "-n -H" ]; shift 2; USER=root exec "$@"',
+    "systemd-sysusers": '[ "$USER" = root ]',
+    "chown": '[ "$USER" = root ]',
     "make": '[ "$*" = dist ]; rm -rf dist; mkdir dist; cp "$WHEEL" dist',
-    "python3": f"""[ "$1 $2" = "-m venv" ]
+    "python3": f"""[ "$1 $2" = "-m venv" ] || exec "{sys.executable}" "$@"
         "{sys.executable}" -m venv --without-pip "$3"
         cp "$(dirname "$0")/pip" "$3/bin"
         cd "$3"/lib/*/site-packages
         echo "{sysconfig.get_path("purelib")}" > dependencies.pth""",
-    "pip": f"""exec "{sysconfig.get_path("scripts")}/uv" pip "$@" --no-deps --offline --no-cache \
-        --link-mode=copy --python "$(dirname "$0")/python" """,
+    "pip": f"""case "$*" in check | *requirements.lock) exit ;; esac
+        exec "{sysconfig.get_path("scripts")}/uv" pip install --no-deps --offline --no-cache \
+        --quiet --link-mode=copy --python "$(dirname "$0")/python" "${{@: -1}}" """,
 }
+
+
+def write_program(path: Path, script: str) -> None:
+    """Create a program from Bash commands."""
+    path.write_text(f"#!/bin/bash\nset -e\n{script}\n")
+    path.chmod(0o755)
 
 
 def kill_tree(pid: int) -> None:
@@ -68,6 +76,7 @@ class Site:
         hosts: The members, as the last recipe left them in ``$HOSTS``.
         ports: The port that stands for each one in the manual.
         wheel: What `make dist` yields.
+        user: Who logs in to the machines; empty for the default.
         logs: Has one file for each member and application.
     """
 
@@ -76,19 +85,20 @@ class Site:
         self._network = f"127.{1 + secrets.randbelow(250)}.{secrets.randbelow(250)}."
         self.machines = [f"{self._network}{number}" for number in range(1, 5)]
         self.hosts: list[str] = []
+        self.user = ""
         self.ports = {port: free_port() for port in (2379, 2380, 2381)}
         self.workstation, self.logs = folder / "workstation", folder / "logs"
         self.wheel = build_wheel(folder / "wheel")
         self.logs.mkdir()
         (folder / "bin").mkdir()
         for name, script in STAND_INS.items():
-            (folder / "bin" / name).write_text(f"#!/bin/sh\nset -e\n{script}\n")
-            (folder / "bin" / name).chmod(0o755)
+            write_program(folder / "bin" / name, script)
         for machine in self.machines:
             for path in ("run", "usr/local/bin"):
                 (folder / machine / path).mkdir(parents=True)
         deploy = self.workstation / "deploy"
         shutil.copytree(ROOT / "deploy", deploy)
+        shutil.copy(ROOT / "requirements.lock", self.workstation)
         for file in (deploy / "coordinator.toml", *deploy.glob("systemd/*.sh")):
             file.write_text(self._localize(file.read_text()))
         self.shell('python3 -m venv .venv; .venv/bin/pip install "$WHEEL"')
@@ -105,12 +115,12 @@ class Site:
         lines += [f'{name} = "{value}"' for name, value in settings.items()]
         file.write_text("\n".join(lines))
 
-    def recipe(self, page: str, name: str, typed: str = "") -> str:
+    def recipe(self, page: str, name: str, typed: str = "", *, fails: bool = False) -> str:
         """Run a block of a how-to page, and return its output."""
-        return self.shell(blocks(ROOT / f"docs/howto/{page}.md")[f"{name}.sh"], typed)
+        return self.shell(blocks(ROOT / f"docs/howto/{page}.md")[f"{name}.sh"], typed, fails=fails)
 
-    def shell(self, script: str, typed: str = "") -> str:
-        """Run commands on the workstation, and return their output; all must succeed."""
+    def shell(self, script: str, typed: str = "", *, fails: bool = False) -> str:
+        """Run commands on the workstation and return the output; ``fails`` expects a failure."""
         prepare = f". deploy/systemd/env.sh {' '.join(self.hosts)}" if self.hosts else ""
         whole = f"trap 'echo ${{HOSTS-}} > hosts' EXIT\n{prepare}\n{self._localize(script)}"
         with subprocess.Popen(
@@ -120,6 +130,7 @@ class Site:
                 "PATH": f"{self.folder}/bin:{os.defpath}",
                 "HOME": str(self.workstation),
                 "SITE": str(self.folder),
+                "DEPLOY_USER": self.user,
                 "WHEEL": str(self.wheel),
                 "DEFAULT_ENDPOINT": self._localize("http://127.0.0.1:2379"),
                 # All machines share this one's processors, with each other and with other tests.
@@ -136,7 +147,9 @@ class Site:
             except BaseException:
                 kill_tree(shell.pid)
                 raise
-        assert shell.returncode == 0, f"these commands failed:\n{script}\n{output}"
+        assert bool(shell.returncode) == fails, (
+            f"exit status {shell.returncode}:\n{script}\n{output}"
+        )
         self.hosts = (self.workstation / "hosts").read_text().split()
         return output
 

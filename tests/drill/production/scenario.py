@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 import traceback
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -21,12 +22,15 @@ from typing import Any
 
 from coordinator import __version__
 from coordinator.wire.command import FORMAT
-from coordinator_sdk import Password
+from coordinator_sdk import TLS, Password
+from coordinator_sdk.sync import Client
 from examples.order_system import common
+from tests.deploy.installed import run
 from tests.deploy.monitoring import SPEED
 from tests.deploy.programs import program
 from tests.drill.production.aging import busy_subscriber, fill_caches, fill_message_ids
 from tests.drill.production.alerts import DOWN, ELECTIONS, EXPIRES, Alerts
+from tests.drill.production.commands import RESTARTS_LEFT
 from tests.drill.production.growth import Growth
 from tests.drill.production.ledger import Ledger
 from tests.drill.production.logs import Logs
@@ -38,6 +42,7 @@ from tests.shape.source import ROOT
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 OLD_FORMAT = max(FORMATS)
+INSTALLER = "deploy/systemd/install.sh"
 FULL_SECONDS_MIN = 600
 SHORT_RETENTION = {
     "auto-compaction-retention": "30s",
@@ -66,7 +71,7 @@ class Rehearsal:
         self.new_wheel = site.wheel
         site.wheel = build_wheel(site.folder / "old-wheel", FORMATS[OLD_FORMAT])
         site.edit_settings(SHORT_RETENTION | {"backup-interval": "5s" if self.is_short else "30s"})
-        site.recipe("production", "setup")
+        self.set_up()
         self.alerts = stack.enter_context(closing(Alerts(site, prometheus, is_short=self.is_short)))
         self.root = stack.enter_context(site.client())
         self.workload = stack.enter_context(closing(Workload(site, self.root)))
@@ -76,9 +81,25 @@ class Rehearsal:
         self.lock = self.root.locks.lock("held-until-the-restore")
         self.lock.acquire()
 
+    def set_up(self) -> None:
+        """Install the previous release with its own installer. Later steps use `sudo`."""
+        installer = self.site.workstation / INSTALLER
+        installer.write_text(run("git", "show", f"{FORMATS[OLD_FORMAT]}:{INSTALLER}", cwd=ROOT))
+        self.site.recipe("production", "setup")
+        shutil.copy(ROOT / INSTALLER, installer)
+        self.site.user = "admin"
+
     def run(self) -> dict[str, Any]:
         """Run the steps, and return figures. A violation is raised if it prevents the next step."""
-        steps = (self.upgrade, self.renew, self.disturb, self.replace, self.soak, self.restore)
+        steps = (
+            self.roll_back,
+            self.upgrade,
+            self.renew,
+            self.disturb,
+            self.replace,
+            self.soak,
+            self.restore,
+        )
         for step in steps:
             print(f"{time.monotonic() - self.began:5.0f} s: {step.__name__}", file=sys.stderr)
             step()
@@ -122,14 +143,36 @@ class Rehearsal:
             yield
             self.alerts.await_scraped()
 
+    def versions(self) -> Counter[str]:
+        """Count the members that run each version."""
+        versions = {}
+        for url in self.site.urls:
+            with Client(url, tls=TLS(*self.site.certificate("root")), spread="none") as client:
+                status = client.cluster.status()
+                versions[status.name] = status.version
+        return Counter(versions.values())
+
+    def roll_back(self) -> None:
+        """Let an upgrade fail at the last member, and return to the previous release."""
+        (old,) = self.versions()
+        self.site.wheel = self.new_wheel
+        limit = self.site.folder / RESTARTS_LEFT
+        with self.outage(*self.site.hosts):
+            limit.write_text("2")
+            output = self.site.recipe("upgrade", "upgrade", fails=True)
+            limit.unlink()
+            assert self.versions() == {__version__: 2, old: 1}, output
+            self.check()
+            self.site.recipe("upgrade", "rollback")
+        assert self.versions() == {old: 3}
+
     def upgrade(self) -> None:
         """Upgrade to the working tree's wheel."""
         assert self.root.cluster.status().format == OLD_FORMAT
-        self.site.wheel = self.new_wheel
         with self.outage(*self.site.hosts):
             self.site.recipe("upgrade", "upgrade")
         block_until("the new format", lambda: self.root.cluster.status().format == FORMAT)
-        assert self.root.cluster.status().version == __version__
+        assert self.versions() == {__version__: 3}
 
     def renew(self) -> None:
         """Install certificates that expire soon, and answer the alert by renewing them."""
@@ -155,7 +198,7 @@ class Rehearsal:
         with self.outage(host):
             self.site.kill(host)
             self.ledger.await_orders()
-            self.site.shell(f"ssh root@{host} systemctl start coordinator")
+            self.site.shell(f"on_member {host} systemctl start coordinator")
 
     def freeze(self, host: str) -> None:
         """Freeze a member until the workload, and an idle client with a password, have left it."""
