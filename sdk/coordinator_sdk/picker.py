@@ -165,6 +165,13 @@ class Picker:
             load.calls += 1
             return Pick(self, chosen, load)
 
+    def _pick_if_known(self, tried: Mapping[str, str]) -> Pick | None:
+        """Like `_pick_again`, but a subclass may return None to be asked again shortly."""
+        return self._pick_again(tried)
+
+    def _record_unreachable(self, instance: Instance) -> None:
+        """Let a subclass know that an instance did not accept a connection."""
+
     def hosts(self) -> list[str]:
         """Return the ``host:port`` of every available instance, the preferred zone first.
 

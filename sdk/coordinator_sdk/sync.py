@@ -501,6 +501,7 @@ class Cache(OpenableWrapper[_cache.Cache]):
     range = direct(_cache.Cache.range)
     instances = direct(_cache.Cache.instances)
     picker = direct(_cache.Cache.picker)
+    _call_picker = direct(_cache.Cache._call_picker)
     reached = blocking(_cache.Cache.reached)
 
     @documented_like(_cache.Cache.open)
@@ -567,13 +568,21 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         tags: Sequence[str] = (),
         version: str = "",
         trust_env: bool = True,
+        keep_expired: Duration = 600.0,
     ) -> httpx.BaseTransport:
         """See the asynchronous method."""
         from .transports import SyncServiceTransport
 
         client = self._living_client()
         return SyncServiceTransport(
-            client, zone, disk, inner, tags=tags, version=version, trust_env=trust_env
+            client,
+            zone,
+            disk,
+            inner,
+            tags=tags,
+            version=version,
+            trust_env=trust_env,
+            keep_expired=keep_expired,
         )
 
     @documented_like(_services.Services.channel)
@@ -586,12 +595,20 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         connect: Callable[[str], grpc.Channel] | None = None,
         tags: Sequence[str] = (),
         version: str = "",
+        keep_expired: Duration = 600.0,
     ) -> grpc.Channel:
         """See the asynchronous method."""
         from .services._grpc_channels import SyncServiceChannel
 
         return SyncServiceChannel(
-            self._living_client(), service, zone, disk, connect, tags=tags, version=version
+            self._living_client(),
+            service,
+            zone,
+            disk,
+            connect,
+            tags=tags,
+            version=version,
+            keep_expired=keep_expired,
         )
 
     def _living_client(self) -> Client:

@@ -2066,6 +2066,7 @@ class Services:
         connect: Callable[[str], grpc.Channel] | None = None,
         tags: Sequence[str] = (),
         version: str = "",
+        keep_expired: Duration = 600.0,
     ) -> grpc.Channel:
         """Return a gRPC channel to the instances of a service; needs `grpcio`.
 
@@ -2086,6 +2087,7 @@ class Services:
                 TLS; ``grpc.insecure_channel`` by default.
             tags: Only instances that have all of these tags are called.
             version: Only instances of this version are called.
+            keep_expired: See `transport`.
 
         Returns:
             The channel; its calls end with ``UNAVAILABLE`` if no instance can be reached.
@@ -2266,6 +2268,7 @@ class Services:
         tags: Sequence[str] = (),
         version: str = "",
         trust_env: bool = True,
+        keep_expired: Duration = 600.0,
     ) -> httpx.BaseTransport:
         """Return an `httpx` transport that calls services by name; needs `httpx`.
 
@@ -2289,6 +2292,8 @@ class Services:
             version: Only instances of this version are called.
             trust_env: Whether to use the environment's certificates and, for hosts that are not
                 services, its proxies. A transport cannot see this option of its httpx client.
+            keep_expired: For how many seconds the last serving instances are still called after
+                their sessions expire, provided that they accept connections; 0 disables this.
 
         Returns:
             The transport. If no instance can accept a request, it raises an error that is both a

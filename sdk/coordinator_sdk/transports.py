@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import logging
 import threading
+import time
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
 from urllib.parse import urlsplit
@@ -20,7 +21,7 @@ except ModuleNotFoundError as error:
     error.add_note("Calling services by name requires httpx, even with httpx2: pip install httpx")
     raise
 
-from ._base.arguments import to_str_list
+from ._base.arguments import Duration, to_seconds, to_str_list
 from ._base.unused_warnings import ExplainsAttributes
 from ._connection.clock import now
 from ._connection.process import PROCESS
@@ -53,6 +54,8 @@ _FIRST_LOOKUP_SECONDS: Final = 1.0
 """How long a forked child waits for the cluster before it uses its parent's instances."""
 _RETRY_SECONDS: Final = 1.0
 """The pause between a forked child's attempts to follow a service."""
+_PICK_AGAIN_SECONDS: Final = 0.01
+"""The pause while a picker finds out why the last instances left."""
 
 _log: Final = logging.getLogger("coordinator_sdk")
 
@@ -166,8 +169,8 @@ class _Attempts:
         self._pick: Pick | None = None
         self._has_timed_out = False
 
-    def next(self) -> httpx.Request:
-        """Return the request, addressed to the next instance.
+    def next(self) -> httpx.Request | None:
+        """Return the request, addressed to the next instance; None if that is not known yet.
 
         Raises:
             NowhereToConnect: No instance is left.
@@ -175,10 +178,12 @@ class _Attempts:
         request = self._request
         while True:
             try:
-                self._pick = pick = self._picker._pick_again(self._tried)
+                self._pick = pick = self._picker._pick_if_known(self._tried)
             except NoInstance as error:
                 kind = _ConnectTimedOut if self._has_timed_out else NowhereToConnect
                 raise kind(error.message, **error.details) from None
+            if pick is None:
+                return None
             try:
                 parts = urlsplit(f"//{pick.host}")
                 if parts.path:
@@ -211,6 +216,8 @@ class _Attempts:
         is_unsent = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         is_timeout = isinstance(error, httpx.TimeoutException)
         self._has_timed_out |= is_timeout
+        if is_unsent:
+            self._picker._record_unreachable(self._pick.instance)
         # After a timeout the instance may still be working: repeating would multiply the load.
         may_repeat = (
             not is_timeout
@@ -269,6 +276,8 @@ def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
         Exhausted: All names have instances.
     """
     for service, cache in list(caches.items()):
+        if (picker := pickers.get(service)) is not None and picker.hosts():
+            continue  # Its instances may have expired, but they are still called.
         if not cache.instances(service, statuses=["*"]) and caches.pop(service, None) is cache:
             pickers.pop(service, None)
             return cache
@@ -289,8 +298,10 @@ class _FollowedServices(ExplainsAttributes, Generic[Copy]):
         disk: str | os.PathLike[str] | None,
         tags: Sequence[str],
         version: str,
+        keep_expired: Duration,
     ) -> None:
         self._tags, self._version = to_str_list(tags, "tags"), version
+        self._keep_seconds = to_seconds(keep_expired, "keep_expired")
         self._client, self._zone, self._disk = client, zone, disk
         self._caches: dict[str, Copy] = {}
         self._pickers: dict[str, Picker] = {}
@@ -324,6 +335,9 @@ class _FollowedServices(ExplainsAttributes, Generic[Copy]):
         try:
             # In a forked child, this connects the child's own client.
             cache = cast("Copy", self._client.cache(services=[service], disk=self._disk))
+            picker = cast("Cache", cache)._call_picker(
+                service, self._keep_seconds, zone=self._zone, tags=self._tags, version=self._version
+            )
             yield cache
         except ClientClosed:
             raise
@@ -331,9 +345,7 @@ class _FollowedServices(ExplainsAttributes, Generic[Copy]):
             self._failures[service] = now(), str(error)
             raise _lookup_error(service, str(error)) from error
         self._caches[service] = cache
-        self._pickers[service] = cache.picker(
-            service, zone=self._zone, tags=self._tags, version=self._version
-        )
+        self._pickers[service] = picker
 
 
 class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
@@ -349,8 +361,9 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
         tags: Sequence[str] = (),
         version: str = "",
         trust_env: bool = True,
+        keep_expired: Duration = 600.0,
     ) -> None:
-        super().__init__(client, zone, disk, tags, version)
+        super().__init__(client, zone, disk, tags, version, keep_expired)
         self._inner = _as_httpx(inner) or httpx.AsyncHTTPTransport(trust_env=trust_env)
         self._uses_proxies = trust_env and inner is None
         self._proxies: httpx.AsyncClient | None = None
@@ -370,6 +383,9 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
         with _Attempts(picker, request) as attempts:
             while True:
                 target = attempts.next()
+                if target is None:
+                    await asyncio.sleep(_PICK_AGAIN_SECONDS)
+                    continue
                 try:
                     return attempts.answered(await self._inner.handle_async_request(target))
                 except httpx.TransportError as error:
@@ -427,8 +443,9 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
         tags: Sequence[str] = (),
         version: str = "",
         trust_env: bool = True,
+        keep_expired: Duration = 600.0,
     ) -> None:
-        super().__init__(client, zone, disk, tags, version)
+        super().__init__(client, zone, disk, tags, version, keep_expired)
         self._given_inner, self._trust_env = _as_httpx(inner), trust_env
         self._inherited: dict[str, _InheritedService] = {}
         self._reset()
@@ -468,6 +485,9 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
         with _Attempts(picker, request) as attempts:
             while True:
                 target = attempts.next()
+                if target is None:
+                    time.sleep(_PICK_AGAIN_SECONDS)
+                    continue
                 try:
                     return attempts.answered(self._inner.handle_request(target))
                 except httpx.TransportError as error:

@@ -28,7 +28,7 @@ from ..errors import (
 )
 from ..picker import Picker
 from ..protocol.kv import KeyValue  # noqa: TC001 - importable from here in earlier releases
-from ..protocol.services import PASSING, WARNING, Instance
+from ..protocol.services import PASSING, WARNING, Instance, ServiceHistory
 from ._copy import CopyScope, LocalCopy
 from ._copy_file import CopyFile, StoredCopy, boot_id
 from ._polls import PeriodicPoll, progress_requests
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from .._base.arguments import Bytes
     from .._connection.connection import ClusterConnection
     from ..client import Client
+    from ._expiry_picker import ExpiryPicker
 
 __all__ = ["Cache"]
 
@@ -122,6 +123,7 @@ class Cache(WarnsIfUnused):
         self._store_task: asyncio.Task[None] | None = None
         self._stored_revision, self._stored_at = 0, 0.0
         self._has_warned = False
+        self._expiry_picker: ExpiryPicker | None = None
         self.restarts: int = 0
 
     # ------------------------------------------------------------- reading
@@ -237,6 +239,28 @@ class Cache(WarnsIfUnused):
             return self._copy.services.get(service, _NO_INSTANCES)
 
         return Picker(service, find, zone=zone, tags=tags, version=version)
+
+    def _call_picker(
+        self, service: str, keep_seconds: float, *, zone: str, tags: Sequence[str], version: str
+    ) -> Picker:
+        """Return the picker for calls by name; call this once, before `open`."""
+        if not keep_seconds:
+            return self.picker(service, zone=zone, tags=tags, version=version)
+        from ._expiry_picker import ExpiryPicker
+
+        copy = self._copy
+        self._expiry_picker = picker = ExpiryPicker(
+            service,
+            lambda ids: self._link.call(ServiceHistory(self._scope.namespace, service, ids)),
+            keep_seconds,
+            zone=zone,
+            tags=tags,
+            version=version,
+        )
+        copy.on_change = lambda: picker.update(
+            copy.services.get(service, _NO_INSTANCES), copy.revision
+        )
+        return picker
 
     def _check_service(self, service: str) -> None:
         if service not in self._scope.services:
@@ -367,6 +391,9 @@ class Cache(WarnsIfUnused):
         if task is not None:
             task.cancel()
             await asyncio.wait([task])
+        if self._expiry_picker is not None:
+            self._expiry_picker.stop()
+            self._expiry_picker = self._copy.on_change = None
         if self._store_task is not None:
             await asyncio.wait([self._store_task])
         if self._own_link is not None:

@@ -284,6 +284,7 @@ class Services(Listing[ServiceSummary]):
         tags: Sequence[str] = (),
         version: str = "",
         trust_env: bool = True,
+        keep_expired: Duration = 600.0,
     ) -> httpx.AsyncBaseTransport:
         """Return an `httpx` transport that calls services by name; needs `httpx`.
 
@@ -307,6 +308,8 @@ class Services(Listing[ServiceSummary]):
             version: Only instances of this version are called.
             trust_env: Whether to use the environment's certificates and, for hosts that are not
                 services, its proxies. A transport cannot see this option of its httpx client.
+            keep_expired: For how many seconds the last serving instances are still called after
+                their sessions expire, provided that they accept connections; 0 disables this.
 
         Returns:
             The transport. If no instance can accept a request, it raises an error that is both a
@@ -315,7 +318,14 @@ class Services(Listing[ServiceSummary]):
         from ..transports import ServiceTransport
 
         return ServiceTransport(
-            self._client(), zone, disk, inner, tags=tags, version=version, trust_env=trust_env
+            self._client(),
+            zone,
+            disk,
+            inner,
+            tags=tags,
+            version=version,
+            trust_env=trust_env,
+            keep_expired=keep_expired,
         )
 
     def channel(
@@ -327,6 +337,7 @@ class Services(Listing[ServiceSummary]):
         connect: Callable[[str], grpc.aio.Channel] | None = None,
         tags: Sequence[str] = (),
         version: str = "",
+        keep_expired: Duration = 600.0,
     ) -> grpc.aio.Channel:
         """Return a gRPC channel to the instances of a service; needs `grpcio`.
 
@@ -347,6 +358,7 @@ class Services(Listing[ServiceSummary]):
                 TLS; ``grpc.aio.insecure_channel`` by default.
             tags: Only instances that have all of these tags are called.
             version: Only instances of this version are called.
+            keep_expired: See `transport`.
 
         Returns:
             The channel; its calls end with ``UNAVAILABLE`` if no instance can be reached.
@@ -354,7 +366,14 @@ class Services(Listing[ServiceSummary]):
         from ._grpc_channels import ServiceChannel
 
         return ServiceChannel(
-            self._client(), service, zone, disk, connect, tags=tags, version=version
+            self._client(),
+            service,
+            zone,
+            disk,
+            connect,
+            tags=tags,
+            version=version,
+            keep_expired=keep_expired,
         )
 
     async def set_status(

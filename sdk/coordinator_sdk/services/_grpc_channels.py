@@ -17,10 +17,11 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar
 import grpc
 import grpc.aio
 
-from .._base.arguments import to_str_list
+from .._base.arguments import Duration, to_seconds, to_str_list
 from .._connection.clock import now
 from ..errors import ClientClosed, CoordinatorError, NoInstance, PermissionDenied
 from ..picker import host_of
+from ._grpc_calls import NotReached, WaitingCall
 from ._registration import check_service
 
 if TYPE_CHECKING:
@@ -39,10 +40,18 @@ CONNECT_SECONDS: Final = 5.0
 TRIES_MAX: Final = 5
 NOT_REACHED: Final = "did not accept a connection"
 TIMED_OUT: Final = "no instance accepted a connection within the timeout"
+CANCELLED: Final = "the call was cancelled, or its channel was closed"
 NEVER_SENT: Final = "failed to connect to all addresses"
 """How gRPC's error details start for a call that had no connection."""
 CLOSE_SECONDS: Final = 60.0
 """Grace period for calls in flight at an instance that is no longer registered."""
+ROUTE_AGAIN_SECONDS: Final = 0.05
+"""The pause before a call that waits for an instance is routed again."""
+CONNECT_OPTIONS: Final = (
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.use_local_subchannel_pool", 1),
+)
+"""By default, gRPC's backoff grows to two minutes, and a new channel to an address inherits it."""
 POLL_SECONDS: Final = 0.02
 POLLS_MAX: Final = 100
 """How many times to check whether gRPC has released a connection that is to be closed."""
@@ -59,6 +68,7 @@ INSTANCE_FAULTS: Final = frozenset(
 READY: Final = grpc.ChannelConnectivity.READY
 IDLE: Final = grpc.ChannelConnectivity.IDLE
 CONNECTING: Final = grpc.ChannelConnectivity.CONNECTING
+FAILED: Final = grpc.ChannelConnectivity.TRANSIENT_FAILURE
 PENDING: Final = (IDLE, CONNECTING)
 
 
@@ -89,20 +99,21 @@ class _Route:
         self._picker, self._unreachable = picker, unreachable
         self._tried: dict[str, str] = {}
 
-    def next(self) -> Pick:
-        """Pick an instance that has not been tried yet."""
+    def next(self) -> Pick | None:
+        """Pick an instance that has not been tried yet; None if the instances are not known yet."""
         if len(self._tried) >= TRIES_MAX:
             raise self._unreachable(
                 f"{TRIES_MAX} instances were tried, and none accepted a connection"
             )
         try:
-            return self._picker._pick_again(self._tried)
+            return self._picker._pick_if_known(self._tried)
         except NoInstance as error:
             raise self._unreachable(error.message) from None
 
     def failed(self, pick: Pick) -> None:
         """Record that an instance can't be reached."""
         pick.end(is_error=True)
+        self._picker._record_unreachable(pick.instance)
         self._tried[pick.instance.instance] = NOT_REACHED
 
 
@@ -136,31 +147,55 @@ class _BaseChannel(Generic[Copy]):
         disk: str | os.PathLike[str] | None,
         tags: Sequence[str],
         version: str,
+        keep_expired: Duration,
     ) -> None:
         check_service(service)
         self._tags, self._version = to_str_list(tags, "tags"), version
+        self._keep_seconds = to_seconds(keep_expired, "keep_expired")
         self._new_cache: Callable[[], Any] = partial(client.cache, services=[service], disk=disk)
         self._service, self._zone = service, zone
         self._cache: Copy | None = None
         self._picker: Picker | None = None
+        self._revisions: dict[str, int] = {}
+        """The revision of the instance for which each connection was made, by host and port."""
         self._is_closed = False
 
     def _check_open(self) -> None:
         if self._is_closed:
             raise ClientClosed("the channel has been closed")
 
-    def _keep(self, cache: Copy) -> Picker:
-        """Keep an opened cache, and return its picker."""
-        picker = cache.picker(
-            self._service, zone=self._zone, tags=self._tags, version=self._version
+    def _new_picker(self) -> tuple[Copy, Picker]:
+        """Return a cache for the caller to open, and its picker."""
+        cache = self._new_cache()
+        picker = cache._call_picker(
+            self._service,
+            self._keep_seconds,
+            zone=self._zone,
+            tags=self._tags,
+            version=self._version,
         )
-        self._cache, self._picker = cache, picker
-        return picker
+        return cache, picker
 
-    def _registered_hosts(self) -> set[str]:
-        if self._cache is None:  # The channel was closed meanwhile.
+    def _retire_hosts(self, pick: Pick, *, has_failed: bool) -> set[str]:
+        """Return the hosts whose connections must be closed before a pick is connected.
+
+        A failed connection is replaced once its instance has changed, so that a restarted instance
+        does not inherit its backoff. Connections to departed instances make way for any new one.
+        """
+        revision = self._revisions.get(pick.host)
+        if revision is not None and not (has_failed and pick.instance.revision > revision):
             return set()
-        return set(map(host_of, self._cache.instances(self._service, statuses=["*"])))
+        retired = self._revisions.keys() - (self._known_hosts() - {pick.host})
+        for host in retired:
+            del self._revisions[host]
+        self._revisions[pick.host] = pick.instance.revision
+        return retired
+
+    def _known_hosts(self) -> set[str]:
+        if self._cache is None or self._picker is None:  # The channel was closed meanwhile.
+            return set()
+        registered = self._cache.instances(self._service, statuses=["*"])
+        return {*map(host_of, registered), *self._picker.hosts()}
 
     def _callable(self, kind: str, method: str, codecs: tuple[Any, Any]) -> Any:
         raise NotImplementedError
@@ -182,9 +217,10 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         *,
         tags: Sequence[str] = (),
         version: str = "",
+        keep_expired: Duration,
     ) -> None:
-        super().__init__(client, service, zone, disk, tags, version)
-        self._connect = connect or grpc.aio.insecure_channel
+        super().__init__(client, service, zone, disk, tags, version, keep_expired)
+        self._connect = connect or partial(grpc.aio.insecure_channel, options=CONNECT_OPTIONS)
         self._opening = asyncio.Lock()
         self._subchannels: dict[str, grpc.aio.Channel] = {}
         """The connections to instances, by host and port."""
@@ -200,14 +236,14 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         async with self._opening:
             self._check_open()
             if self._picker is None:
-                cache = self._new_cache()
+                cache, picker = self._new_picker()
                 await cache.open()
                 try:
                     self._check_open()
                 except ClientClosed:  # meanwhile
                     await cache.close()
                     raise
-                return self._keep(cache)
+                self._cache, self._picker = cache, picker
             return self._picker
 
     async def _route(self) -> _Route:
@@ -227,9 +263,14 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         """
         while True:
             pick = route.next()
+            if pick is None:
+                await asyncio.sleep(ROUTE_AGAIN_SECONDS)
+                continue
+            known = self._subchannels.get(pick.host)
+            has_failed = known is not None and known.get_state() is FAILED
+            for host in self._retire_hosts(pick, has_failed=has_failed) & self._subchannels.keys():
+                self._spawn(self._subchannels.pop(host).close(CLOSE_SECONDS))
             if pick.host not in self._subchannels:
-                for host in self._subchannels.keys() - self._registered_hosts():
-                    self._spawn(self._subchannels.pop(host).close(CLOSE_SECONDS))
                 self._subchannels[pick.host] = self._connect(pick.host)
             subchannel = self._subchannels[pick.host]
             with _waiting_for(pick):
@@ -254,15 +295,27 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
                     pick, subchannel = await self._connect_next(route)
             except TimeoutError:
                 raise _not_reached(TIMED_OUT, grpc.StatusCode.DEADLINE_EXCEEDED) from None
+            except grpc.aio.AioRpcError as error:
+                if not details.wait_for_ready or error.code() is not grpc.StatusCode.UNAVAILABLE:
+                    raise
+                if deadline is not None and now() >= deadline:
+                    reason = f"{TIMED_OUT}: {error.details()}"
+                    raise _not_reached(reason, grpc.StatusCode.DEADLINE_EXCEEDED) from None
+                await asyncio.sleep(ROUTE_AGAIN_SECONDS)
+                if self._is_closed:
+                    raise asyncio.CancelledError from None
+                route = None
+                continue
+            may_reroute = kind.startswith("unary")
             call = getattr(subchannel, kind)(method, *self._codecs[method])(
                 request,
                 timeout=None if deadline is None else max(0.0, deadline - now()),
                 metadata=details.metadata,
                 credentials=details.credentials,
-                wait_for_ready=details.wait_for_ready,
+                wait_for_ready=False if may_reroute else details.wait_for_ready,
             )
             with _waiting_for(pick):
-                if kind.startswith("unary") and await _was_never_sent(call):
+                if may_reroute and await _was_never_sent(call):
                     route.failed(pick)  # The instance has just become unreachable.
                     continue
             self._spawn(_end_pick_after(call, pick))
@@ -335,7 +388,8 @@ async def _is_ready(subchannel: grpc.aio.Channel) -> bool:
     """Wait until a connection is established or fails; return whether it is established."""
     state = subchannel.get_state(try_to_connect=True)
     if state in PENDING:
-        with contextlib.suppress(TimeoutError):
+        # A usage error means that another call has retired the connection meanwhile.
+        with contextlib.suppress(TimeoutError, grpc.aio.UsageError):
             async with asyncio.timeout(CONNECT_SECONDS):
                 while state in PENDING:
                     await subchannel.wait_for_state_change(state)
@@ -391,22 +445,6 @@ class _StreamStream(_Interceptor, grpc.aio.StreamStreamClientInterceptor):
 # ---------------------------------------------------------------- threads
 
 
-class NotReached(grpc.RpcError):
-    """No instance of a service can be reached."""
-
-    def __init__(self, reason: str, code: grpc.StatusCode = grpc.StatusCode.UNAVAILABLE) -> None:
-        super().__init__(reason)
-        self._reason, self._code = reason, code
-
-    def code(self) -> grpc.StatusCode:
-        """Return the gRPC status code."""
-        return self._code
-
-    def details(self) -> str:
-        """Return the reason."""
-        return self._reason
-
-
 class _Subchannel:
     """A connection to one instance, and its last reported state."""
 
@@ -426,6 +464,11 @@ class _Subchannel:
         self.channel.unsubscribe(self._on_state)
 
     @property
+    def has_failed(self) -> bool:
+        """Whether the last attempt to connect failed."""
+        return self._state is FAILED
+
+    @property
     def is_polled(self) -> bool:
         """Whether a gRPC thread still polls its state, as it does for up to 0.2 s."""
         state = getattr(self.channel, "_connectivity_state", None)
@@ -439,6 +482,13 @@ class _Subchannel:
                 self.channel.subscribe(self._on_state, try_to_connect=True)
             self._changed.wait_for(lambda: self._state not in PENDING, within)
             return self._state is READY
+
+
+def _pause(deadline: float, reason: str) -> None:
+    """Wait before a call is routed again; raise `NotReached` if its deadline passes."""
+    time.sleep(max(0.0, min(ROUTE_AGAIN_SECONDS, deadline - now())))
+    if now() >= deadline:
+        raise NotReached(reason, grpc.StatusCode.DEADLINE_EXCEEDED) from None
 
 
 def _close(subchannels: Sequence[_Subchannel]) -> None:
@@ -464,9 +514,10 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         *,
         tags: Sequence[str] = (),
         version: str = "",
+        keep_expired: Duration,
     ) -> None:
-        super().__init__(client, service, zone, disk, tags, version)
-        self._connect = connect or grpc.insecure_channel
+        super().__init__(client, service, zone, disk, tags, version, keep_expired)
+        self._connect = connect or partial(grpc.insecure_channel, options=CONNECT_OPTIONS)
         self._lock = threading.Lock()
         self._subchannels: dict[str, _Subchannel] = {}
         """The connections to instances, by host and port."""
@@ -476,9 +527,9 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         with self._lock:
             self._check_open()
             if self._picker is None:
-                cache = self._new_cache()
+                cache, picker = self._new_picker()
                 cache.open()
-                return self._keep(cache)
+                self._cache, self._picker = cache, picker
             return self._picker
 
     def _route(self) -> _Route:
@@ -498,10 +549,17 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         """
         while True:
             pick = route.next()
+            if pick is None:
+                _pause(deadline, TIMED_OUT)
+                continue
             with self._lock:
+                known = self._subchannels.get(pick.host)
+                retired = self._retire_hosts(
+                    pick, has_failed=known is not None and known.has_failed
+                )
+                for host in retired & self._subchannels.keys():
+                    self._subchannels.pop(host).drop()
                 if pick.host not in self._subchannels:
-                    for host in self._subchannels.keys() - self._registered_hosts():
-                        self._subchannels.pop(host).drop()
                     self._subchannels[pick.host] = _Subchannel(self._connect(pick.host))
                 subchannel = self._subchannels[pick.host]
             if subchannel.is_ready(min(CONNECT_SECONDS, deadline - now())):
@@ -559,19 +617,64 @@ class _Method:
         return self._start_call("with_call", request, timeout, options)
 
     def future(self, request: Any, timeout: float | None = None, **options: Any) -> Any:
-        """Return a future for the response, as soon as there is a connection."""
+        """Return a future for the response."""
         return self._start_call("future", request, timeout, options)
 
     def _start_call(
         self, invocation: str, request: Any, timeout: float | None, options: Any
     ) -> Any:
-        """Start a call at an instance, which counts as busy until the call ends."""
+        """Start a call; as in grpcio, a future or a stream reports its failure when it is read."""
         deadline = float("inf") if timeout is None else now() + timeout
+        is_blocking = invocation != "future" and self._kind.endswith("unary")
+        waits = options.get("wait_for_ready")
+        if waits and is_blocking and self._kind == "unary_unary":
+            options["wait_for_ready"] = False  # Wait for any instance, not for the chosen one.
+        send = partial(self._send, invocation, request, deadline, options)
+        try:
+            return send(lambda: False)
+        except NotReached as error:
+            if not waits or error.code() is not grpc.StatusCode.UNAVAILABLE:
+                if is_blocking:
+                    raise
+                return error
+            wait = partial(self._send_when_ready, send, deadline, error.details())
+        return wait(lambda: False) if is_blocking else WaitingCall(wait, deadline)
+
+    def _send_when_ready(
+        self,
+        send: Callable[[Callable[[], bool]], Any],
+        deadline: float,
+        reason: str,
+        is_cancelled: Callable[[], bool],
+    ) -> Any:
+        """Route a call repeatedly, until an instance accepts it."""
+        while True:
+            _pause(deadline, f"{TIMED_OUT}: {reason}")
+            if is_cancelled() or self._channel._is_closed:
+                raise NotReached(CANCELLED, grpc.StatusCode.CANCELLED)
+            try:
+                return send(is_cancelled)
+            except NotReached as error:
+                if error.code() is not grpc.StatusCode.UNAVAILABLE:
+                    raise
+                reason = error.details()
+
+    def _send(
+        self,
+        invocation: str,
+        request: Any,
+        deadline: float,
+        options: Any,
+        is_cancelled: Callable[[], bool],
+    ) -> Any:
+        """Start a call at an instance, which counts as busy until the call ends."""
         route = self._channel._route()
         while True:
             pick, channel = self._channel._connect_next(route, deadline)
-            if timeout is not None:
-                timeout = max(0.0, deadline - now())
+            if is_cancelled():
+                pick.end(is_error=None)
+                raise NotReached(CANCELLED, grpc.StatusCode.CANCELLED)
+            timeout = None if deadline == float("inf") else max(0.0, deadline - now())
             method = getattr(channel, self._kind)(self._method, *self._codecs)
             try:
                 result = getattr(method, invocation)(request, timeout=timeout, **options)

@@ -66,3 +66,4 @@ class TransportOptions(TypedDict, total=False):
     tags: Sequence[str]
     version: str
     trust_env: bool
+    keep_expired: Duration

@@ -477,7 +477,8 @@ def use_services(services: Services) -> None:
     show(services.set_status("a", "a", "a", reason="why"))
     show(services.transport(zone="a", disk=Path("a"), inner=httpx.HTTPTransport()))
     show(services.transport(tags=["a"], version="a", trust_env=False))
-    show(services.channel("a", tags=["a"], version="a"))
+    show(services.transport(keep_expired=0))
+    show(services.channel("a", tags=["a"], version="a", keep_expired=0))
     show(services.channel("a", zone="a", disk=Path("a"), connect=grpc.insecure_channel))
     show(services.watch(service="a", statuses=["a"]))
 

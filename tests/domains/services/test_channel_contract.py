@@ -1,0 +1,155 @@
+"""Without an instance, a channel by name behaves like an ordinary channel without a server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from queue import SimpleQueue
+from typing import Any
+
+import grpc
+import pytest
+
+from coordinator_sdk import Client, sync
+from coordinator_sdk.testing import CoordinatorProcess, free_port
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.medium
+both_channels = pytest.mark.parametrize("is_named", [False, True], ids=["ordinary", "named"])
+KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
+FAILURES: list[tuple[dict[str, Any], grpc.StatusCode]] = [
+    ({}, grpc.StatusCode.UNAVAILABLE),
+    ({"wait_for_ready": True, "timeout": 0.05}, grpc.StatusCode.DEADLINE_EXCEEDED),
+]
+
+
+class Passing(grpc.UnaryUnaryClientInterceptor):
+    def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
+        return continuation(details, request)
+
+
+@contextmanager
+def serving(port: int) -> Iterator[None]:
+    methods: dict[str, Any] = {
+        "Echo": grpc.unary_unary_rpc_method_handler(lambda request, context: request)
+    }
+    with ThreadPoolExecutor(2) as pool:
+        server = grpc.server(pool, [grpc.method_handlers_generic_handler("Test", methods)])
+        server.add_insecure_port(f"127.0.0.1:{port}")
+        server.start()
+        try:
+            yield
+        finally:
+            server.stop(0).wait()
+
+
+def start(channel: Any, kind: str, **options: Any) -> Any:
+    """Start a call without waiting for its response."""
+    method = getattr(channel, kind)("/Test/Echo")
+    if kind.endswith("unary"):
+        method = getattr(method, "future", method)
+    return method(b"x" if kind.startswith("unary") else iter([b"x"]), **options)
+
+
+@both_channels
+def test_a_synchronous_channel(server: CoordinatorProcess, is_named: bool) -> None:
+    def read(call: Any, kind: str) -> Any:
+        return call.result() if kind.endswith("unary") else b"".join(call)
+
+    port = free_port()
+    name = f"echo-{port}"
+    with (
+        sync.Client(server.url) as client,
+        client.services.channel(name)
+        if is_named
+        else grpc.insecure_channel(f"127.0.0.1:{port}") as channel,
+    ):
+        intercepted: Any = grpc.intercept_channel(channel, Passing())
+        for options, code in FAILURES:
+            with pytest.raises(grpc.RpcError) as caught:
+                intercepted.unary_unary("/Test/Echo")(b"", **options)
+            assert caught.value.code() is code
+            for kind in KINDS:
+                call = start(channel, kind, **options)
+                with pytest.raises(grpc.RpcError):
+                    read(call, kind)
+                assert (call.code(), call.done(), call.cancel()) == (code, True, False)
+        cancelled = start(channel, "unary_unary", wait_for_ready=True)
+        ended: SimpleQueue[Any] = SimpleQueue()
+        cancelled.add_done_callback(ended.put)
+        with pytest.raises(grpc.FutureTimeoutError):
+            cancelled.result(0.01)
+        assert cancelled.cancel()
+        assert ended.get().cancelled()
+        with pytest.raises(grpc.FutureCancelledError):
+            cancelled.result()
+        waiting = {kind: start(channel, kind, wait_for_ready=True) for kind in KINDS}
+        with serving(port), client.services.register(name, address="127.0.0.1", port=port):
+            assert {read(call, kind) for kind, call in waiting.items()} == {b"x"}
+
+
+@both_channels
+async def test_an_asynchronous_channel(client: Client, is_named: bool) -> None:
+    async def read(call: Any, kind: str) -> Any:
+        return await call if kind.endswith("unary") else b"".join([part async for part in call])
+
+    port = free_port()
+    name, host = f"echo-{port}", f"127.0.0.1:{port}"
+    async with (
+        client.services.channel(name) if is_named else grpc.aio.insecure_channel(host) as channel
+    ):
+        waiting = {kind: start(channel, kind, wait_for_ready=True) for kind in KINDS}
+        for options, code in FAILURES:
+            # An ordinary channel may report a failed write of a request stream as INTERNAL.
+            for kind in KINDS if is_named else KINDS[:2]:
+                call = start(channel, kind, **options)
+                with pytest.raises(grpc.aio.AioRpcError):
+                    await read(call, kind)
+                assert await call.code() is code
+        with serving(port):
+            async with client.services.register(name, address="127.0.0.1", port=port):
+                assert {await read(call, kind) for kind, call in waiting.items()} == {b"x"}
+
+
+@both_channels
+async def test_closing_cancels_a_waiting_call(
+    server: CoordinatorProcess, client: Client, is_named: bool
+) -> None:
+    host = f"127.0.0.1:{free_port()}"
+    async with (
+        client.services.channel("none") if is_named else grpc.aio.insecure_channel(host) as channel
+    ):
+        call = start(channel, "unary_unary", wait_for_ready=True)
+        assert await start(channel, "unary_unary").code() is grpc.StatusCode.UNAVAILABLE
+    with pytest.raises(asyncio.CancelledError):
+        await call
+    with sync.Client(server.url) as threads:
+        with (
+            threads.services.channel("none")
+            if is_named
+            else grpc.insecure_channel(host) as blocking
+        ):
+            call = start(blocking, "unary_unary", wait_for_ready=True)
+        assert call.code() is grpc.StatusCode.CANCELLED
+
+
+async def test_a_restarted_instance_is_usable_once_it_is_listed(
+    server: CoordinatorProcess, client: Client
+) -> None:
+    port = free_port()
+    with sync.Client(server.url) as threads, threads.services.channel("restarted") as blocking:
+        async with client.services.channel("restarted") as channel:
+            channels: list[Any] = [blocking, channel]
+            async with client.services.register("restarted", address="127.0.0.1", port=port):
+                assert start(blocking, "unary_unary").code() is grpc.StatusCode.UNAVAILABLE
+                assert await start(channel, "unary_unary").code() is grpc.StatusCode.UNAVAILABLE
+            await until(lambda: not any(each._picker.hosts() for each in channels), interval=0.005)
+            with serving(port):
+                async with client.services.register("restarted", address="127.0.0.1", port=port):
+                    await until(
+                        lambda: all(each._picker.hosts() for each in channels), interval=0.005
+                    )
+                    assert start(blocking, "unary_unary").result() == b"x"
+                    assert await start(channel, "unary_unary") == b"x"

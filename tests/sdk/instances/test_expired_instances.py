@@ -1,0 +1,187 @@
+"""Calls by name keep the last serving instances if these expired, and only then."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+import pytest
+
+from coordinator_sdk import Client, InvalidRequest, NoInstance, NoLeader
+from coordinator_sdk.cache import _expiry_picker
+from coordinator_sdk.protocol.services import ServiceRegister
+from coordinator_sdk.testing import EmbeddedCoordinator
+
+pytestmark = pytest.mark.medium
+
+
+class Service:
+    """Instances that never register again, and a caller whose picker has a controlled clock."""
+
+    def __init__(self, server: EmbeddedCoordinator, owner: Client, caller: Client) -> None:
+        self.server, self.owner, self.caller = server, owner, caller
+        self.at = 1000.0
+        self.refusing: set[str] = set()
+        self.transport: Any = None
+
+    async def follow(self, **options: Any) -> Any:
+        inner = httpx.MockTransport(self._answer)
+        self.transport = self.caller.services.transport(inner=inner, **options)
+        return await self.transport._follow("web")
+
+    def _answer(self, request: httpx.Request) -> httpx.Response:
+        if request.url.host in self.refusing:
+            raise httpx.ConnectError("refused")
+        return httpx.Response(200, text=request.url.host)
+
+    async def register(self, name: str, **fields: Any) -> Any:
+        session = await self.owner.sessions.open(ttl=600)
+        fields = {"address": name, "port": 80, **fields}
+        await self.owner._link.call(ServiceRegister("default", "web", session.id, name, **fields))
+        return session
+
+    def expire(self, *sessions: Any) -> None:
+        for session in sessions:
+            self.server.session(session.id).expire()
+
+    async def revision(self) -> int:
+        return (await self.owner.kv.put("mark", b"")).revision
+
+    async def answering(self) -> set[str]:
+        """Return the addresses that answer calls, once the caller has seen every change."""
+        await self.transport._caches["web"].reached(await self.revision())
+        request = httpx.Request("POST", "http://web/")
+        names = set()
+        for _ in range(60):
+            try:
+                names.add((await self.transport.handle_async_request(request)).text)
+            except NoInstance:
+                names.add("nobody")
+        return names
+
+
+@pytest.fixture
+async def web(
+    coordinator_server: EmbeddedCoordinator, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Service]:
+    async with Client(coordinator_server.url) as owner, Client(coordinator_server.url) as caller:
+        service = Service(coordinator_server, owner, caller)
+        monkeypatch.setattr(_expiry_picker, "now", lambda: service.at)
+        yield service
+        await service.transport.aclose()
+
+
+async def test_the_last_instances_are_kept_for_a_limited_time(
+    web: Service, caplog: pytest.LogCaptureFixture
+) -> None:
+    early, a, b = [await web.register(name) for name in ("early", "a", "b")]
+    await web.owner.kv.compact(await web.revision())
+    picker = await web.follow()
+    web.expire(early)
+    assert await web.answering() == {"a", "b"}
+    web.at += 60
+    web.expire(a)
+    assert await web.answering() == {"b"}
+    web.at += 5
+    web.expire(b)
+    assert await web.answering() == {"a", "b"}
+    await web.register("starting", status="critical")
+    web.at += 120
+    assert await web.answering() == {"a", "b"}
+    assert not await web.caller.services.discover("web")
+    assert not web.transport._caches["web"].picker("web").hosts()
+    assert sum("service 'web'" in message for message in caplog.messages) == 1
+    forked = picker._snapshot()
+    assert forked.hosts() == ["a:80", "b:80"]
+    web.at += 480
+    assert await web.answering() == {"nobody"}
+    assert not forked.hosts()
+
+
+async def test_a_connection_failure_or_a_successor_ends_the_keeping(web: Service) -> None:
+    sessions = [await web.register(name) for name in "abc"]
+    await web.follow()
+    web.expire(*sessions)
+    await web.register("successor", address="c", status="critical")
+    assert await web.answering() == {"a", "b"}
+    for web.refusing in ({"a"}, set()):
+        assert await web.answering() == {"b"}
+    new = await web.register("new")
+    assert await web.answering() == {"new"}
+    await new.close()
+    assert await web.answering() == {"nobody"}
+
+
+@pytest.mark.parametrize("how", ["closed", "removed", "draining", "critical"])
+async def test_an_instance_that_left_for_a_reason_is_not_kept(web: Service, how: str) -> None:
+    session = await web.register("a")
+    await web.follow()
+    if how == "closed":
+        await session.close()
+    elif how == "removed":
+        await web.owner.services.deregister("web", "a")
+    else:
+        await web.owner.services.set_status("web", "a", how)
+        web.expire(session)
+    assert await web.answering() == {"nobody"}
+
+
+async def test_a_caller_that_was_cut_off_learns_why_each_instance_left(web: Service) -> None:
+    expired, drained, closed = [await web.register(name) for name in "abc"]
+    await web.follow()
+    with web.server.partition(web.caller):
+        await web.owner.services.set_status("web", "b", "draining")
+        await closed.close()
+        web.expire(expired, drained)
+    assert await web.answering() == {"a"}
+    with web.server.partition(web.caller):
+        await (await web.register("a")).close()
+    assert await web.answering() == {"nobody"}
+
+
+@pytest.mark.parametrize("wanted", [{"version": "2"}, {"tags": ["new"]}])
+async def test_only_matching_instances_count(web: Service, wanted: dict[str, Any]) -> None:
+    sessions = [await web.register("a", **wanted), await web.register("b")]
+    await web.register("c")
+    await web.follow(**wanted)
+    web.expire(*sessions)
+    assert await web.answering() == {"a"}
+
+
+async def test_an_option_disables_the_keeping(web: Service) -> None:
+    session = await web.register("a")
+    await web.follow(keep_expired=0)
+    web.expire(session)
+    assert await web.answering() == {"nobody"}
+
+
+@pytest.mark.parametrize(("error", "answering"), [(InvalidRequest, "nobody"), (NoLeader, "a")])
+async def test_a_failed_lookup_is_retried_unless_it_was_refused(
+    web: Service, error: type[Exception], answering: str
+) -> None:
+    session = await web.register("a")
+    picker = await web.follow()
+    read_history = picker._read_history
+
+    async def fail_once(ids: list[str]) -> None:
+        picker._read_history = read_history
+        raise error("no history")
+
+    picker._read_history = fail_once
+    web.expire(session)
+    assert await web.answering() == {answering}
+
+
+async def test_calls_do_not_wait_for_a_lookup_that_hangs(web: Service) -> None:
+    session = await web.register("a")
+    picker = await web.follow()
+
+    async def hang(ids: list[str]) -> None:
+        web.at += _expiry_picker.LOOKUP_SECONDS
+        await asyncio.Event().wait()
+
+    picker._read_history = hang
+    web.expire(session)
+    assert await web.answering() == {"nobody"}
