@@ -334,12 +334,16 @@ class Picker:
 
     def _why_excluded(self, instance: Instance) -> str:
         """Return why an instance gets no calls from this picker; empty if it does."""
+        return self._why_unwanted(instance) or _why_unusable(instance)
+
+    def _why_unwanted(self, instance: Instance) -> str:
+        """Return which of the wanted version and tags an instance lacks; empty if none."""
         if self._version and instance.version != self._version:
             return f"does not have version {self._version!r}"
         for tag in self._tags:
             if tag not in instance.tags:
                 return f"lacks the tag {tag!r}"
-        return _why_unusable(instance)
+        return ""
 
     def _why_none(self, tried: Mapping[str, str]) -> str:
         """Explain why no instance can be chosen."""

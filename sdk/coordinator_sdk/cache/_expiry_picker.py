@@ -52,7 +52,7 @@ def _expired_while_serving(history: InstanceHistory, revision: int) -> bool:
 
 
 class ExpiryPicker(Picker):
-    """Chooses among the registered instances or, if none serves, among those that expired last."""
+    """Chooses among the registered instances or, without any, among those that expired last."""
 
     def __init__(
         self,
@@ -118,7 +118,10 @@ class ExpiryPicker(Picker):
         """Forget the other departures, and publish the instances to choose from."""
         self._departures = {id: left for id, left in self._departures.items() if is_wanted(left)}
         kept = {id: left.instance for id, left in self._departures.items() if left.is_expired}
-        self._instances = {**self._registered, **kept} if kept else self._registered
+        if kept and all(map(self._why_unwanted, self._registered.values())):
+            self._instances = {**self._registered, **kept}
+        else:
+            self._instances = self._registered
 
     def _current(self) -> Mapping[str, Instance]:
         if self._departures:
@@ -142,7 +145,7 @@ class ExpiryPicker(Picker):
             }
             self._keep_only(lambda left: left.is_expired)
             self._lookup, self._wait_until = None, 0.0
-        if self._departures and not self._has_warned:
+        if self._instances is not self._registered and not self._has_warned:
             self._has_warned = True
             _log.warning(
                 "the last serving instances of service %r have expired: calling them for up to "

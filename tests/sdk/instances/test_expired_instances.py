@@ -87,7 +87,9 @@ async def test_the_last_instances_are_kept_for_a_limited_time(
     web.at += 5
     web.expire(b)
     assert await web.answering() == {"a", "b"}
-    await web.register("starting", status="critical")
+    other = await web.register("other", status="critical")
+    assert await web.answering() == {"nobody"}
+    web.expire(other)
     web.at += 120
     assert await web.answering() == {"a", "b"}
     assert not await web.caller.services.discover("web")
@@ -104,7 +106,9 @@ async def test_a_connection_failure_or_a_successor_ends_the_keeping(web: Service
     sessions = [await web.register(name) for name in "abc"]
     await web.follow()
     web.expire(*sessions)
-    await web.register("successor", address="c", status="critical")
+    successor = await web.register("successor", address="c", status="critical")
+    assert await web.answering() == {"nobody"}
+    await successor.close()
     assert await web.answering() == {"a", "b"}
     for web.refusing in ({"a"}, set()):
         assert await web.answering() == {"b"}
