@@ -51,3 +51,12 @@ jobs:
       # Building and starting the image need root, and git must then accept the runner's checkout.
       - run: sudo git config --global --add safe.directory "$PWD"
       - run: sudo env "PATH=$PATH" make test-nightly PARTS=image
+
+  install:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      # This job uses the system's Python, because the test hides /opt, where setup-python installs.
+      - run: sudo git config --global --add safe.directory "$PWD"
+      - run: sudo env "PATH=$PATH" make test-nightly PARTS=install

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import psutil
 
-ABSOLUTE_PATH = re.compile(r"""(?<![^\s"'=<>])/(?!dev/)""")
+ABSOLUTE_PATH = re.compile(r"""(?<![^\s"'=<>(])/(?!dev/)""")
 UNIT = "etc/systemd/system/coordinator.service"
 RESTARTS_LEFT = "restarts-left"
 """If the site has this file, restarts fail after the number in it."""
