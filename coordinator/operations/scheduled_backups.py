@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import os
 import shutil
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from coordinator.operations.maintenance import fresh_within_timeout
+from coordinator.storage import backup_space
 from coordinator.storage.backup_folder import (
     BackupRetention,
     ScheduledBackup,
@@ -38,8 +38,8 @@ RETRY_SECONDS: Final = 60.0
 """Delay after a failure, unless the backup interval is shorter."""
 STOP_SECONDS: Final = 0.2
 """How often a running backup checks whether the member is stopping."""
-SPARE_BYTES: Final = 64 << 20
-"""Space that a backup must leave free on its disk, which the member may need."""
+SPACE_SECONDS: Final = 1.0
+"""How often every member checks whether its data needs the space of old backups."""
 
 _log = logging.getLogger("coordinator.backups")
 
@@ -49,7 +49,8 @@ class BackupSchedule:
 
     The leader lists the folder first. If the members share one, a new leader continues the previous
     leader's schedule. If each has its own, a new leader makes a backup at once, unless its last one
-    is recent enough.
+    is recent enough. Every member deletes old backups that crowd its data, because a former leader
+    still has those that it made.
 
     Attributes:
         report: The backup status as this member knows it; None without ``--backup-dir``.
@@ -59,23 +60,41 @@ class BackupSchedule:
         config = node.config
         self._node = node
         self._folder = Path(config.backup_dir)
+        self._data_dir = Path(config.data_dir)
         self._interval_ms = config.backup_interval
         self._retention = BackupRetention(config.backups_kept, config.backup_age_ms)
         self._clock = asyncio.get_running_loop().time
         self._began_ms = _now_ms()
         self._check_at = 0.0
+        self._space_check_at = 0.0
         self._task: asyncio.Task[None] | None = None
         self.report = BackupReport(self._interval_ms) if config.backup_dir else None
         if config.backup_dir:
             node.on_tick.append(self.tick)
 
     def tick(self) -> None:
-        """Start a check of the folder if one is due and this member leads."""
+        """Start a check of the free space or, on the leader, of the schedule, if one is due."""
         node = self._node
-        if self._task is not None or not node.replica.is_leader or node.refusal is not None:
+        if self._task is not None:
             return
-        if self._clock() >= self._check_at:
+        if self._clock() >= self._space_check_at:
+            self._task = asyncio.create_task(self._check_space())
+        elif node.replica.is_leader and node.refusal is None and self._clock() >= self._check_at:
             self._task = asyncio.create_task(self._run())
+
+    async def _check_space(self) -> None:
+        try:
+            # The folder may not exist yet. If it is unusable, the next backup reports that.
+            with contextlib.suppress(OSError):
+                await asyncio.to_thread(self._yield_to_data, self._node.revision, _now_ms())
+        finally:
+            self._space_check_at = self._clock() + SPACE_SECONDS
+            self._task = None
+
+    def _yield_to_data(self, revision: int, now_ms: int) -> None:
+        missing = backup_space.missing_for_member(self._data_dir)
+        if missing > 0 and backup_space.share_a_disk(self._folder, self._data_dir):
+            backup_space.free_space(self._list(revision, now_ms), missing)
 
     async def _run(self) -> None:
         pause = min(CHECK_SECONDS, self._interval_ms / 1000)
@@ -116,7 +135,7 @@ class BackupSchedule:
         if times and now_ms < max(times) + self._interval_ms:
             return
         await fresh_within_timeout(node)
-        await asyncio.to_thread(_require_space, folder, Path(node.config.data_dir))
+        await asyncio.to_thread(self._make_room, backups, now_ms)
         revision = node.revision
         target = folder / backup_name(node.cluster_id, now_ms, revision)
         try:
@@ -133,9 +152,26 @@ class BackupSchedule:
         self._folder.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
         return own_backups(list_backups(self._folder, self._node.cluster_id), revision, now_ms)
 
+    def _make_room(self, backups: list[ScheduledBackup], now_ms: int) -> None:
+        """Delete as many old backups as a new one needs, or none if that would not suffice.
+
+        Raises:
+            NoSpace: There is no room for another copy of the state.
+        """
+        remove_abandoned(self._folder, self._node.cluster_id, now_ms / 1000)
+        size = backup_space.state_bytes(self._data_dir)
+        free = shutil.disk_usage(self._folder).free
+        missing = size + backup_space.SPARE_BYTES - free
+        if missing > sum(backup.size_bytes for backup in backup_space.expendable(backups)):
+            raise NoSpace(
+                f"{self._folder} has {free >> 20} MiB free, but a backup may need "
+                f"{size >> 20} MiB; {backup_space.SPARE_BYTES >> 20} MiB must stay free",
+                limit="disk",
+            )
+        backup_space.free_space(backups, missing)
+
     def _prune(self, revision: int, now_ms: int) -> list[ScheduledBackup]:
         """Delete the backups that the retention no longer keeps, and return the rest."""
-        remove_abandoned(self._folder, self._node.cluster_id, now_ms / 1000)
         for backup in expired_backups(self._list(revision, now_ms), self._retention, now_ms):
             backup.path.unlink(missing_ok=True)
         return self._list(revision, now_ms)
@@ -183,19 +219,3 @@ class BackupSchedule:
 
 def _now_ms() -> int:
     return time.time_ns() // 1_000_000
-
-
-def _require_space(folder: Path, data_dir: Path) -> None:
-    """Refuse to start a backup that would fill the disk.
-
-    Raises:
-        NoSpace: There is no room for another copy of the state.
-    """
-    size = os.path.getsize(data_dir / "state.db")
-    free = shutil.disk_usage(folder).free
-    if free < size + SPARE_BYTES:
-        raise NoSpace(
-            f"{folder} has {free >> 20} MiB free, but a backup may need {size >> 20} MiB; "
-            f"{SPARE_BYTES >> 20} MiB must stay free",
-            limit="disk",
-        )
