@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator import __version__
 from coordinator.cli import completion, terminal
 from coordinator.cli.help import HelpfulParser
-from coordinator.cli.server import agent, import_etcd, log_lines, reset_root
+from coordinator.cli.server import agent, import_etcd, log_lines, memory_limit, reset_root
 from coordinator.cli.server.open_files import fit_connections
 from coordinator.cli.server.settings import add_settings
 from coordinator.cli.server.systemd import Systemd, reporting_startup
@@ -253,8 +253,9 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     for warning in rules.warnings(config):
         logger.warning("%s", warning)
     config = fit_connections(config)
+    memory_limit.warn_if_too_low(config.quota_backend_bytes)
     _tune_allocator()
-    gc.disable()  # Objects loaded at startup live forever; scanning them only costs time.
+    _tune_collector()  # Collection stays on, because startup may retry connections indefinitely.
     from coordinator.net.peers.errors import CannotListenForPeers
     from coordinator.node.cluster_view import MemberRemoved, MembershipEnded
     from coordinator.node.membership.bootstrap import CannotJoin
@@ -309,7 +310,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
             return 0
         app = build_app(node, domains)
         server = Server(app, app.state.serving, sockets, probe_sockets)
-        _tune_collector()
+        gc.freeze()  # Objects loaded at startup live forever; scanning them only costs time.
         await server.startup()
         serving = asyncio.ensure_future(server.until_stopped())
         ended = asyncio.ensure_future(node.stopped.wait())
@@ -375,7 +376,6 @@ def _tune_collector() -> None:
     """
     gc.freeze()
     gc.set_threshold(1_000, 1, 36_000)
-    gc.enable()
 
 
 def _tune_allocator() -> None:
