@@ -90,6 +90,12 @@ spec:
             - --peer-key-file=/etc/coordinator/peer-tls/tls.key
             - --peer-trusted-ca-file=/etc/coordinator/peer-tls/ca.crt
             - --backup-dir=/backups
+          # The quota is not set in this file, so that applying it never lowers a cluster's quota.
+          # docs/howto/deploy.md creates this ConfigMap for a new cluster.
+          envFrom:
+            - configMapRef:
+                name: coordinator-quota
+                optional: true
           env:
             - name: POD_NAME
               valueFrom:
@@ -136,7 +142,9 @@ spec:
           resources:
             requests:
               cpu: 250m
-              memory: 512Mi
+              # This fits a quota of 256 MiB. Without the ConfigMap the quota is 2 GiB, which needs
+              # more; see docs/howto/sizing.md.
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -162,6 +170,7 @@ spec:
           secret:
             secretName: coordinator-peer-tls
             defaultMode: 0440
+  # Kubernetes refuses changes to these templates. To enlarge a volume, edit its claim.
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -170,7 +179,8 @@ spec:
         resources:
           requests:
             storage: 10Gi
-    # This volume must hold one backup more than --backup-retention keeps, which is 48 by default.
+    # This volume should hold one backup more than --backup-retention, which is 48 by default.
+    # Otherwise, the oldest backups are deleted early.
     - metadata:
         name: backups
       spec:

@@ -121,7 +121,8 @@ spec:
           resources:
             requests:
               cpu: 250m
-              memory: 512Mi
+              # This fits the engine's default quota of 256 MiB; see docs/howto/sizing.md.
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

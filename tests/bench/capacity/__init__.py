@@ -1,0 +1,1 @@
+"""The memory and disk space that a member needs for its data."""
