@@ -44,13 +44,13 @@ def test_publishing_stops_at_the_quota_and_other_writes_go_on():
     ):
         with pytest.raises(NoSpace):
             cluster.do(command)
-    for command in (
+    for write in (
         Put(b"a", b"1"),
         Txn(success=[Put(b"b", b"1")]),
         ConsumerGroupSet(NS, "g", "t"),
     ):
         size = cluster.size
-        cluster.do(command)
+        cluster.do(write)
         assert cluster.size > size
 
 

@@ -47,7 +47,8 @@ def test_roles_allow_nothing_of_a_similar_namespace() -> None:
 def test_operators_have_every_action_of_a_namespace() -> None:
     """A new action must be given to a role of the team, or be one of the whole cluster."""
     of_cluster = {*WITHOUT_NAMESPACE, "cluster:read", "backup:save"}
-    assert set(ROLES[-1].actions) == set(ACTIONS) - of_cluster
+    included_in_subscribe = {"topic:read"}
+    assert set(ROLES[-1].actions) == set(ACTIONS) - of_cluster - included_in_subscribe
 
 
 def test_the_read_only_role_can_change_nothing() -> None:
