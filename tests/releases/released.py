@@ -29,11 +29,11 @@ FORMATS = {
 
 some_releases_nightly = pytest.mark.parametrize(
     "release",
-    [pytest.param(format, marks=VARIANT if 2 <= format <= 5 else ()) for format in FORMATS],
+    [pytest.param(format, marks=VARIANT if 2 <= format <= 6 else ()) for format in FORMATS],
     indirect=True,
     ids="format{}".format,
 )
-"""Marks an expensive test, which CI runs only with the oldest release and the latest ones."""
+"""Marks an expensive test, which CI runs only with the oldest release and the latest one."""
 
 
 @dataclass(frozen=True)
