@@ -15,6 +15,7 @@ import sys
 import tempfile
 import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,19 +23,34 @@ import coordinator
 from tests.bench.measure import Figures, Idleness, disk_sync, machine_facts
 from tests.bench.meter import children_seconds
 from tests.bench.peers import report
-from tests.bench.peers.plan import COMPARED, Compared
+from tests.bench.peers.limit import measure_limit
+from tests.bench.peers.plan import COMPARED, LIMIT, ZONES, Compared
 from tests.bench.peers.results import Run, read_goals
-from tests.bench.peers.servers import OURS, PEERS, SLOW_TO_START, Pool, Program
+from tests.bench.peers.servers import OURS, PEERS, SLOW_TO_START, Ours, PeerProcesses, Pool, Program
+from tests.bench.peers.zones import COORDINATOR, Zones
 from tests.bench.report import ROOT
 from tests.bench.server import ServerBroken
+from tests.support import production
 
 RESULTS = ROOT / "bench-results"
 FOLDER = ROOT / ".data" / "bench-peers"
 ROUNDS = 3
 SECONDS = 1.0
 CLIENT_SECONDS_MAX = 90
-OWN_CLIENTS = (OURS, "native", "failover")
+OWN_CLIENTS = (OURS, "zoned_ours", "native", "failover")
 """Run in the project's environment; the others in the one that tools/bench_peers.sh makes."""
+
+
+def members_for(system: str, compared: Compared, pool: Pool) -> PeerProcesses | Ours:
+    """Return the running members for a row; their `port` is the one for its clients."""
+    placement = compared.placement
+    if not placement:
+        return pool.members(system, compared.members)
+    program = COORDINATOR if system == OURS else pool.programs[system]
+    delay = placement.round_trip_ms
+    zones = pool.running(system, f"{delay} ms", partial(Zones, program, delay))
+    zones.place_client(at_leader=placement.at_leader)
+    return zones
 
 
 def measure_once(
@@ -45,7 +61,10 @@ def measure_once(
     Raises:
         RuntimeError: The client failed.
     """
-    members = pool.members(contestant.partition("/")[0], compared.members)
+    if compared.placement and contestant == LIMIT:
+        return measure_limit(compared.placement, pool.scratch)
+    members = members_for(contestant.partition("/")[0], compared, pool)
+    login = production.environment() if compared.placement else {}
     module, workload = compared.program(contestant)
     python = sys.executable if module in OWN_CLIENTS else arguments.folder / "clients/bin/python"
     command = [str(python), "-m", f"tests.bench.peers.clients.{module}", workload]
@@ -55,7 +74,7 @@ def measure_once(
     ran = subprocess.run(
         command,
         cwd=ROOT,
-        env={**os.environ, "PYTHONPATH": os.pathsep.join([str(ROOT), str(ROOT / "sdk")])},
+        env={**os.environ, **login, "PYTHONPATH": os.pathsep.join([str(ROOT), str(ROOT / "sdk")])},
         capture_output=True,
         text=True,
         timeout=CLIENT_SECONDS_MAX,
@@ -72,21 +91,23 @@ def measure(
     compared: Compared, programs: dict[str, Program], pool: Pool, arguments: argparse.Namespace
 ) -> dict[str, list[Figures]]:
     """Return the figures of each contestant in each round; one that fails is left out."""
-    present = [one for one in compared.against if not programs[one.partition("/")[0]].missing]
+    missing = {system for system, program in programs.items() if program.missing}
+    present = [one for one in compared.against if one.partition("/")[0] not in missing]
     runs: dict[str, list[Figures]] = {one: [] for one in (OURS, *present)}
     for _ in range(arguments.rounds):
         for contestant in list(runs):
             system = contestant.partition("/")[0]
             try:
                 runs[contestant].append(measure_once(contestant, compared, pool, arguments))
-            except (RuntimeError, ServerBroken, subprocess.TimeoutExpired) as error:
+            except (RuntimeError, OSError, ServerBroken, subprocess.TimeoutExpired) as error:
                 print(f"FAILED: {compared.workload}, {contestant}: {error}", flush=True)
                 del runs[contestant]
                 pool.stop(system)
             # Redis starts at once, and would otherwise rewrite its log during a later round.
             if compared.is_fresh or system.startswith("redis"):
                 pool.stop(system)
-    pool.stop(*{OURS, *PEERS} - {SLOW_TO_START})
+    if not compared.placement:
+        pool.stop(*{OURS, *PEERS} - {SLOW_TO_START})
     return runs
 
 
@@ -128,12 +149,15 @@ def parse(argv: list[str]) -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.peers", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(COMPARED))
+    parser.add_argument("--zones", action="store_true", help="select all rows across zones")
     parser.add_argument("--check", action="store_true", help="exit 1 unless every goal is met")
     parser.add_argument("--json", type=Path, metavar="FILE", help="where to save the run")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--seconds", type=float, default=SECONDS, help="of each rate")
     parser.add_argument("--folder", type=Path, default=FOLDER, help="what bench_peers.sh made")
     arguments = parser.parse_args(argv)
+    if arguments.zones:
+        arguments.names = [*arguments.names, *ZONES]
     unknown = [name for name in arguments.names if name not in COMPARED]
     if unknown:
         parser.error(f"no such workload: {', '.join(unknown)}; there are {', '.join(COMPARED)}")
@@ -156,6 +180,8 @@ def main(argv: list[str]) -> int:
     print(f"written to {arguments.json} after {time.monotonic() - began:.0f} s")
     if not arguments.names:
         report.main([str(arguments.json)])
+    elif ZONES.keys() & run.rows.keys():
+        print(report.zones(run))
     unmet = run.unmet(read_goals())
     for line in unmet:
         print(line)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+LIMIT = "limit"
+"""The contestant that stands for the trips and syncs that Raft needs."""
 TITLES = {
+    LIMIT: "Raft's limit",
     "ours": "Coordinator",
     "etcd": "etcd",
     "consul": "Consul",
@@ -26,6 +29,21 @@ TITLES = {
 
 
 @dataclass(frozen=True)
+class Placement:
+    """The conditions of a row across zones.
+
+    Attributes:
+        round_trip_ms: The delay between any two members.
+        at_leader: Whether the clients use the leader or a follower.
+        commits: How many consecutive commits the operation needs.
+    """
+
+    round_trip_ms: int
+    at_leader: bool
+    commits: int
+
+
+@dataclass(frozen=True)
 class Compared:
     """One row: a workload, the figure that counts, and the contestants besides ours.
 
@@ -40,6 +58,7 @@ class Compared:
         members: The size of the cluster.
         client: The program that loads every system; by default each has its own.
         is_fresh: Whether each round needs new servers, because the workload leaves state behind.
+        placement: Set if the members use TLS, a login and delayed links.
     """
 
     title: str
@@ -50,6 +69,7 @@ class Compared:
     members: int = 1
     client: str = ""
     is_fresh: bool = False
+    placement: Placement | None = None
 
     @property
     def is_time(self) -> bool:
@@ -59,6 +79,8 @@ class Compared:
     def program(self, contestant: str) -> tuple[str, str]:
         """Return the client module of a contestant, and the workload's name in it."""
         system, _, way = contestant.partition("/")
+        if self.placement:
+            return f"zoned_{system}", self.workload
         if self.client:
             return self.client, f"{self.workload}/{system}"
         return system.partition("-")[0], f"{self.workload}/{way}" if way else self.workload
@@ -77,6 +99,25 @@ SYNCED = ("etcd", "redis", "zookeeper")
 POLLING = (*SYNCED, "redis/impatient")
 SEMAPHORES = ("redis/list", "redis/sorted", "zookeeper")
 
+ZONES = {
+    f"{workload}_{round_trip_ms}ms_{role}": Compared(
+        f"{title}; {round_trip_ms} ms, {role}",
+        "p50_ms",
+        "ms p50",
+        ("etcd", LIMIT),
+        workload,
+        members=3,
+        placement=Placement(round_trip_ms, role == "leader", commits),
+    )
+    for round_trip_ms in (2, 20)
+    for workload, title, commits in (
+        ("lock", "lock and unlock", 2),
+        ("handover", "lock hand-over", 1),
+        ("register", "registration until a watcher sees it", 1),
+        ("publish", "publish until delivery", 1),
+    )
+    for role in ("leader", "follower")
+}
 ON_ONE: dict[str, Compared] = {
     "put_c1": Compared(
         "put, one caller", "p50_ms", "ms p50", (*SYNCED, "redis-everysec"), "put_c1"
@@ -213,4 +254,4 @@ FAILOVER = {
         ("frozen", "the leader stops responding (`SIGSTOP`)"),
     )
 }
-COMPARED = ON_ONE | ON_THREE | NATIVE | FAIRNESS | FAILOVER
+COMPARED = ZONES | ON_ONE | ON_THREE | NATIVE | FAIRNESS | FAILOVER

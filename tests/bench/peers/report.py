@@ -11,7 +11,17 @@ from collections.abc import Iterable
 from pathlib import Path
 from statistics import median
 
-from tests.bench.peers.plan import COMPARED, FAILOVER, FAIRNESS, NATIVE, ON_ONE, ON_THREE, TITLES
+from tests.bench.peers.plan import (
+    COMPARED,
+    FAILOVER,
+    FAIRNESS,
+    LIMIT,
+    NATIVE,
+    ON_ONE,
+    ON_THREE,
+    TITLES,
+    ZONES,
+)
 from tests.bench.peers.results import Goals, Run, missed, read_goals
 from tests.bench.peers.servers import OURS
 from tests.bench.report import ROOT, number, replaced
@@ -24,6 +34,14 @@ ABSENT = "not measured"
 HEADLINE = ("put_c1", "put_c64", "get_c64", "lock_handover", "locks_c64", "pubsub")
 BUSY_PERCENT = 25
 """If other programs typically took more of one core, the page says that the machine was busy."""
+ZONES_INTRODUCTION = """\
+## Three members across zones
+
+The members use TLS on all ports, and the clients log in. Each row names the round trip between the
+members, and whether the clients use the leader or a follower. Clients are in their member's zone.
+The *limit* is the time of the network trips and disk syncs that Raft needs, at their measured cost.
+A speed below 1 is a loss to etcd. The detailed results describe
+[the method](../tests/bench/peers/README.md#across-zones)."""
 
 
 def marks(name: str) -> tuple[str, str]:
@@ -45,6 +63,8 @@ def figure(run: Run, name: str, contestant: str = OURS) -> str:
 
 def cpu(run: Run, name: str, contestant: str, side: str = "server") -> str:
     """Format the CPU time of one operation."""
+    if contestant == LIMIT:
+        return "–"
     if not run.has(name, contestant):
         return ABSENT
     return number(run.median(name, contestant, f"{side}_cpu_us"))
@@ -69,6 +89,17 @@ def goal_text(run: Run, goals: Goals, name: str, contestant: str) -> str:
     wanted += " ms" if contestant == OURS else ""
     is_met = run.has(name, contestant) and not missed(run.judged(name, contestant), goal)
     return wanted if is_met else f"{wanted}, **missed**"
+
+
+def zones(run: Run) -> str:
+    """The rows across zones, beside etcd and the limit."""
+    rows = []
+    for name, row in ZONES.items():
+        if name in run.rows:
+            times = [figure(run, name, one) for one in (OURS, "etcd", LIMIT)]
+            rows.append([row.title, *times, speedup(run, name, "etcd"), ratio(run, name, LIMIT)])
+    head = ["Workload", "Coordinator", "etcd", "Limit", "Speed against etcd", "Time / limit"]
+    return table(head, rows)
 
 
 def headline(run: Run) -> str:
@@ -124,7 +155,8 @@ def conditions(run: Run) -> str:
     others = median(
         one["other_cpu_percent"]
         for row in run.rows.values()
-        for rounds in row.values()
+        for contestant, rounds in row.items()
+        if contestant != LIMIT
         for one in rounds
     )
     busy = " **The machine was busy, so these figures are unreliable.**" * (others > BUSY_PERCENT)
@@ -166,6 +198,7 @@ def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
     )
     return {
         PAGE: {
+            "zones": f"{ZONES_INTRODUCTION}\n\n{zones(run)}",
             "headline figures": headline(run),
             "failover": failover(run),
             "fairness": fairness(run),

@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import TypeVar, cast
 
 from coordinator_sdk.testing import free_port
 from tests.bench.meter import cpu_seconds_of
@@ -320,6 +321,8 @@ class Ours:
         self.kill = self._server.kill
 
 
+Members = TypeVar("Members", bound=PeerProcesses | Ours)
+
 OURS = "ours"
 SLOW_TO_START = "zookeeper"
 """Runs across workloads, which also gives Java the time to compile."""
@@ -329,26 +332,32 @@ class Pool:
     """Starts each system when it is first needed, and keeps it until it is stopped."""
 
     def __init__(self, programs: dict[str, Program], scratch: Path) -> None:
-        self._programs = programs
-        self._scratch = scratch
-        self._running: dict[tuple[str, int], PeerProcesses | Ours] = {}
+        self.programs = programs
+        self.scratch = scratch
+        self._running: dict[tuple[str, str], PeerProcesses | Ours] = {}
 
     def members(self, system: str, count: int) -> PeerProcesses | Ours:
-        """Return running members of a system."""
-        if (system, count) not in self._running:
+        """Return running members of a system, without TLS or delays."""
+
+        def start(directory: Path) -> PeerProcesses | Ours:
+            if system == OURS:
+                return Ours(directory, count)
+            return PEERS[system][1](self.programs[system], directory, count)
+
+        return self.running(system, f"{count} members", start)
+
+    def running(self, system: str, setup: str, start: Callable[[Path], Members]) -> Members:
+        """Return the members of a system in a named setup, which replaces any other setup."""
+        if (system, setup) not in self._running:
             self.stop(system)
-            directory = self._scratch / system
+            directory = self.scratch / system
             directory.mkdir()
-            self._running[system, count] = (
-                Ours(directory, count)
-                if system == OURS
-                else PEERS[system][1](self._programs[system], directory, count)
-            )
-        return self._running[system, count]
+            self._running[system, setup] = start(directory)
+        return cast("Members", self._running[system, setup])
 
     def stop(self, *systems: str) -> None:
         """Kill the members of some systems, and delete their data."""
         for key in [key for key in self._running if key[0] in systems]:
             self._running.pop(key).kill()
         for system in systems:
-            shutil.rmtree(self._scratch / system, ignore_errors=True)
+            shutil.rmtree(self.scratch / system, ignore_errors=True)

@@ -11,9 +11,9 @@ import pytest
 from tests.bench import meter
 from tests.bench.peers import __main__ as running
 from tests.bench.peers import report
-from tests.bench.peers.clients import bursts, failover, native
+from tests.bench.peers.clients import bursts, failover, native, zoned
 from tests.bench.peers.h2load import LoadFailed, parse
-from tests.bench.peers.plan import COMPARED, TITLES
+from tests.bench.peers.plan import COMPARED, LIMIT, TITLES
 from tests.bench.peers.results import Run, missed, read_goals
 from tests.bench.peers.servers import OURS, PEERS, Program
 from tests.bench.workloads import WORKLOADS
@@ -76,9 +76,11 @@ def test_every_comparison_has_its_client() -> None:
         OURS: {*WORKLOADS, *bursts.BESIDE_BURSTS},
         "native": set(native.MEASURED),
         "failover": set(failover.MEASURED),
+        "zoned_ours": set(zoned.workloads(Mock())),
+        "zoned_etcd": set(zoned.workloads(Mock())),
     }
     for compared in COMPARED.values():
-        for contestant in (OURS, *compared.against):
+        for contestant in {OURS, *compared.against} - {LIMIT}:
             module, workload = compared.program(contestant)
             if module not in names:  # Its library is not in this environment.
                 tree = ast.parse((Path(__file__).parent / "clients" / f"{module}.py").read_text())

@@ -52,7 +52,8 @@ def _fields(raw: bytes) -> Iterator[tuple[int, bytes]]:
 class ServerLock:
     """The calls `Lock` and `Unlock` of etcd's lock service; aetcd has no methods for them."""
 
-    def __init__(self, channel: Any, lease: int, name: str) -> None:
+    def __init__(self, channel: Any, lease: int, name: str, metadata: Any = None) -> None:
+        self._metadata = metadata
         plain = {"request_serializer": _plain, "response_deserializer": _plain}
         self._lock = channel.unary_unary("/v3lockpb.Lock/Lock", **plain)
         self._unlock = channel.unary_unary("/v3lockpb.Lock/Unlock", **plain)
@@ -60,10 +61,10 @@ class ServerLock:
         self._key = b""
 
     async def acquire(self) -> None:
-        self._key = dict(_fields(await self._lock(self._asking)))[2]
+        self._key = dict(_fields(await self._lock(self._asking, metadata=self._metadata)))[2]
 
     async def release(self) -> None:
-        await self._unlock(_field(1, self._key))
+        await self._unlock(_field(1, self._key), metadata=self._metadata)
 
 
 class Client:
