@@ -1,0 +1,71 @@
+"""The rows across zones: their relay, limit, shared clusters and table."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import closing
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from tests.bench.peers import __main__ as running
+from tests.bench.peers import report
+from tests.bench.peers.limit import limit_ms
+from tests.bench.peers.plan import LIMIT, ZONES
+from tests.bench.peers.relay import HOST, Relay
+from tests.bench.peers.results import Run, read_goals
+from tests.bench.peers.servers import OURS, Pool, Program
+
+
+def test_the_relay_delivers_everything_before_it_closes() -> None:
+    """Bytes pass in both directions, and the end of a connection does not overtake them."""
+    with (
+        socket.create_server((HOST, 0)) as listener,
+        closing(Relay([listener.getsockname()[1]], 2)) as relay,
+        socket.create_connection((HOST, relay.ports[0])) as near,
+    ):
+        with listener.accept()[0] as far:
+            near.sendall(b"?")
+            assert far.recv(1) == b"?"
+            far.sendall(b"one")
+            far.sendall(b"two")
+        assert b"".join(iter(lambda: near.recv(10), b"")) == b"onetwo"
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("publish_2ms_leader", 111), ("handover_2ms_follower", 211), ("lock_20ms_follower", 422)],
+)
+def test_the_limit_counts_trips_and_syncs(name: str, expected: int) -> None:
+    """The digits are the trips between members, the client's trips and the syncs."""
+    placement = ZONES[name].placement
+    assert placement
+    assert limit_ms(placement, trip_ms=100, local_ms=10, sync_ms=1) == expected
+
+
+def test_rows_share_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each system starts once for each delay."""
+    start = Mock()
+    monkeypatch.setattr(running, "Zones", start)
+    monkeypatch.setattr(
+        running,
+        "measure_once",
+        lambda one, row, pool, _: one == LIMIT or running.members_for(one, row, pool),
+    )
+    pool = Pool({"etcd": Program((), {}, None)}, tmp_path)
+    arguments = running.parse(["--zones"])
+    for name in arguments.names:
+        running.measure(ZONES[name], pool.programs, pool, arguments)
+    assert [call.args[1] for call in start.call_args_list] == [2, 2, 20, 20]
+
+
+def test_the_page_leads_with_the_zones_and_shows_losses() -> None:
+    """The table precedes all other figures, and every row has a goal."""
+    times = {OURS: 60.0, "etcd": 45.0, LIMIT: 40.0}
+    run = Run("2026-01-01", {}, {}, 1, 1.0)
+    run.rows["lock_20ms_leader"] = {one: [{"p50_ms": ms}] for one, ms in times.items()}
+    assert report.zones(run).endswith("| 60.0 ms p50 | 45.0 ms p50 | 40.0 ms p50 | 0.75 | 1.50 |")
+    page = report.PAGE.read_text(encoding="utf-8")
+    assert page.index(report.marks("zones")[0]) < page.index("\n## ")
+    assert ZONES.keys() <= read_goals().keys()
