@@ -77,11 +77,21 @@ def contents(url: str, release: Release) -> dict[str, Any]:
     return found
 
 
+def without_new_fields(answer: Any, earlier: Any) -> Any:
+    """Return an answer with only the fields that an earlier one has, at every depth."""
+    if isinstance(answer, dict) and isinstance(earlier, dict):
+        shared = answer.keys() & earlier.keys()
+        return {name: without_new_fields(answer[name], earlier[name]) for name in shared}
+    if isinstance(answer, list) and isinstance(earlier, list) and len(answer) == len(earlier):
+        return list(map(without_new_fields, answer, earlier))
+    return answer
+
+
 def check(release: Release, before: dict[str, Any], after: dict[str, Any]) -> None:
     """Compare what two servers show; of one format, they show the same numbers."""
     for path in SAME:
         status, answer = after[path]
-        assert (status, {name: answer.get(name) for name in before[path][1]}) == before[path]
+        assert (status, without_new_fields(answer, before[path][1])) == before[path]
     for path in before.keys() - set(SAME):
         answer, later = (list(answers[path]) for answers in (before, after))
         differences = missing(answer, later, path, exact=release.can_return)
