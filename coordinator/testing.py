@@ -210,6 +210,7 @@ class _TestedNode(Node):
     async def expire(self, leases: Sequence[int]) -> list[int]:
         """Expire the given leases, or all if none is given, and return their ids."""
         table = self.keyspace.leases
+        term = self.term
         ended = [*(leases or table.by_id)]
         for lease in ended:
             if (record := table.get(lease)) is not None:
@@ -217,6 +218,14 @@ class _TestedNode(Node):
                 self.replica.propose_internal(command, "expired")
         self._loop.schedule()
         await self._settled()
+        # On a shared log, a proposal may still be on its way to the database.
+        while (  # noqa: ASYNC110 - no event covers all these conditions
+            self.machine.has_shared_log
+            and self.is_ready()
+            and self.term == term
+            and any(table.get(lease) is not None for lease in ended)
+        ):
+            await asyncio.sleep(PAUSE_SECONDS)
         return ended
 
     async def _settled(self) -> None:
