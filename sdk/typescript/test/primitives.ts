@@ -95,10 +95,11 @@ export const EXERCISES: Record<string, Exercise> = {
     },
   },
   "a lock": {
-    covers: ["Locks.request", "Locks.query", "Grant.throwIfLost"],
+    covers: ["Locks.request", "Locks.query", "Grant.throwIfLost", "Lock.extend"],
     prepare: ({ client: { locks }, signal }) => (name) =>
       locks.request(name, { signal, ttlMs }, async (lock) => {
         lock.throwIfLost();
+        lock.extend(ttlMs);
         assert.equal((await locks.query(name, { signal })).holders.length, 1);
       }),
   },
