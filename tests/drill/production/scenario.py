@@ -175,9 +175,14 @@ class Rehearsal:
         assert self.versions() == {__version__: 3}
 
     def renew(self) -> None:
-        """Install certificates that expire soon, and answer the alert by renewing them."""
+        """Give the members expiring certificates, and answer the alert by renewing them."""
         with self.alerts.allowing(EXPIRES):
-            self.site.shell("coordctl certs renew --days 7; deploy/systemd/configure.sh")
+            # The applications read `certs` in place. If one connected with an expiring
+            # certificate, the alert would rightly last until it reconnects, so work on a copy.
+            self.site.shell(
+                "mkdir expiring; cp -RL certs deploy expiring; (cd expiring; "
+                "coordctl certs renew --days 7; deploy/systemd/configure.sh)"
+            )
             for host in self.site.hosts:
                 self.alerts.await_firing(EXPIRES, host)
             self.site.recipe("tls", "renew")
