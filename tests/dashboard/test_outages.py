@@ -79,7 +79,7 @@ def test_an_outage_keeps_the_last_known_state(browser: Browser) -> None:
 
 def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
     """However long an answer took, as while a leader is elected, the next change shows soon."""
-    held: list[str | bytes] = []
+    held: dict[WebSocketRoute, list[str | bytes]] = {}
     heard: list[str | bytes] = []
     holds = False
 
@@ -88,7 +88,7 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
 
         def ask(message: str | bytes) -> None:
             if holds and "topics.list" in str(message):
-                held.append(message)
+                held.setdefault(member, []).append(message)
             else:
                 member.send(message)
 
@@ -114,7 +114,8 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
             while len(heard) == known:
                 tab.page.wait_for_timeout(10)
         holds = False
-        (question,) = held
+        # On a busy machine, the page may have reconnected and asked again.
+        (question,) = held[members[-1]]
         members[-1].send(question)
         client.topics.publish("afterwards", b"1")
         tab.shows("afterwards")

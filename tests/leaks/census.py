@@ -108,6 +108,9 @@ class Census:
             seen.update(found)
             kept.append(level)
             for loop in [each for each in level if isinstance(each, asyncio.BaseEventLoop)]:
+                # Closed transports stay in this weak table until the garbage collector runs.
+                # Open ones are reached through the selector.
+                seen.add(id(vars(loop)["_transports"]))
                 timers = vars(loop)["_scheduled"]  # Cancelled timers leave this heap in batches.
                 seen.add(id(timers))
                 running = [each for each in timers if not each.cancelled() and id(each) not in seen]
