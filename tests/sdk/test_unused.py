@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import warnings
+from collections.abc import Callable
+from unittest import mock
 
 import pytest
 
@@ -91,3 +93,22 @@ async def test_used_or_kept_objects_do_not_warn() -> None:
                 await eval(code)
             async with client.locks.lock("a"), client.kv.watch("a"), client.cache("a"):
                 pass
+
+
+@pytest.mark.parametrize("what", ["lock 'a'", "KeyWatch"])
+def test_an_object_whose_creation_was_interrupted_does_not_warn(what: str) -> None:
+    """A timeout or a signal can end the call before the program receives the object."""
+
+    def run_interrupted(work: Callable[[], object]) -> None:
+        work()
+        raise TimeoutError
+
+    client = sync.Client()
+    with (
+        mock.patch.object(client._portal, "run_now", run_interrupted),
+        warnings.catch_warnings(record=True) as caught,
+    ):
+        warnings.simplefilter("always")
+        with pytest.raises(TimeoutError):
+            exec(MADE[what], {"client": client})
+    assert caught == []

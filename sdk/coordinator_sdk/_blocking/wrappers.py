@@ -212,6 +212,14 @@ def direct(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any
     return call
 
 
+def _without_warning(create: Callable[[], T]) -> T:
+    """Create an object that does not warn if its caller is interrupted and never receives it."""
+    created = create()
+    if isinstance(created, WarnsIfUnused):
+        created._creation_site = None
+    return created
+
+
 def creating(
     method: Callable[Concatenate[Any, P], Any], wrapper: type[WrapperT]
 ) -> Callable[Concatenate[Any, P], WrapperT]:
@@ -219,7 +227,10 @@ def creating(
 
     @_mirrors(method, wrapper)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> WrapperT:
-        make = partial(in_loop(method), self, *args, **kwargs)
+        def make() -> Any:
+            create = bind_call(method, self, args, kwargs)
+            return self._portal.run_now(partial(_without_warning, create))
+
         inner = make()
         if isinstance(inner, WarnsIfUnused):
             set_creation_site(inner, sys._getframe(1), is_sync=True)
