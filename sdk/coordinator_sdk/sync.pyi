@@ -3041,7 +3041,7 @@ class Topics:
         """Create a topic, or change its retention. The oldest messages are removed first.
 
         An omitted limit keeps its value, or in a new topic has that of its rule or the default.
-        None resets a limit to its default, and 0 removes it.
+        None resets a limit to that of the rule or the default, and 0 removes it.
 
         Args:
             topic: Name of the topic.

@@ -39,9 +39,13 @@ def stream_items(kind: type[BaseRequest[Any]]) -> tuple[type[Struct], ...]:
     return items_of(kind) or ((TicketState,) if "follow" in kind.__struct_fields__ else ())
 
 
-def omitted_limits(retention: Mapping[str, Any]) -> list[str]:
-    """List the limits that a retention in JSON does not name; an existing topic keeps them."""
-    return [name for name in Retention.__struct_fields__ if name not in retention]
+def mark_unset_limits(request: TopicCreate, retention: Mapping[str, Any]) -> None:
+    """Make a request keep the limits that its JSON omits, and reset those that are null."""
+    for name in Retention.__struct_fields__:
+        if name not in retention:
+            request.keep = [*request.keep, name]
+        elif retention[name] is None:
+            request.reset = [*request.reset, name]
 
 
 class ParamsReader:
@@ -81,5 +85,5 @@ class ParamsReader:
             raise invalid_field(problem["loc"], problem["msg"], "params") from None
         request = struct_of(kind, body)
         if isinstance(request, TopicCreate) and request.retention is not None:
-            request.keep = [*request.keep, *omitted_limits(params["retention"])]
+            mark_unset_limits(request, params["retention"])
         return request

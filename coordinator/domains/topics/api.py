@@ -200,8 +200,9 @@ API = DomainApi(
                 },
                 descriptions={
                     "retention": "The limits to change. An omitted limit keeps its value, null "
-                    "resets it to its default, and 0 removes it.",
+                    "resets it to that of the topic's rule or the default, and 0 removes it.",
                     "keep": "Limits to leave unchanged, in addition to the omitted ones.",
+                    "reset": "Limits to take from the topic's rule, in addition to the null ones.",
                 },
                 serve=serve_create,
             ),

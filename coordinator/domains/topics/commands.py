@@ -63,20 +63,22 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     """Create a topic, or change the retention of one that exists."""
     namespace, topic = command.namespace, command.topic
     record = read_topic(txn, namespace, topic)
+    rule = rules.rule_for(txn, namespace, topic)
+    inherited = None if rule is None else rule.retention
     if record is None or record.is_deleted:
         record = _new_topic(txn, namespace, topic, record)
         if command.retention is not None:
-            has_rule = rules.rule_for(txn, namespace, topic) is not None
-            inherited = {name: getattr(record.retention, name) for name in command.keep if has_rule}
-            record.retention = msgspec.structs.replace(command.retention, **inherited)
-        _claim_age(txn, command, record)
+            names = [*command.keep, *command.reset]
+            record.retention = _with_limits(command.retention, names, inherited)
+        _note_age_source(command, record, inherited)
         model.write_topic(txn, namespace, topic, record)
         return TopicResult(txn.revision)
-    old, new = record.retention, command.retention or record.retention
+    old, old_inherited_age_ms = record.retention, record.inherited_age_ms
+    new = _with_limits(command.retention or old, command.reset, inherited)
     if txn.format >= features.KEPT_LIMITS:
-        new = msgspec.structs.replace(new, **{name: getattr(old, name) for name in command.keep})
-    is_claimed = _claim_age(txn, command, record)
-    if new == old and not is_claimed:
+        new = _with_limits(new, command.keep, old)
+    _note_age_source(command, record, inherited)
+    if new == old and record.inherited_age_ms == old_inherited_age_ms:
         return TopicResult(txn.revision - 1, changed=False)
     record.retention = new
     if old.max_age_ms != record.retention.max_age_ms:
@@ -87,17 +89,22 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     return TopicResult(txn.revision)
 
 
-def _claim_age(txn: DomainTxn, command: TopicCreate, record: TopicRecord) -> bool:
-    """Mark an explicit maximum age that equals the inherited one; return whether there is one."""
-    is_claimed = (
-        command.retention is not None
-        and "max_age_ms" not in command.keep
-        and command.retention.max_age_ms == record.inherited_age_ms
-        and rules.rule_for(txn, command.namespace, command.topic) is not None
-    )
-    if is_claimed:
+def _with_limits(limits: Retention, names: list[str], source: Retention | None) -> Retention:
+    """Return a copy in which the named limits are those of ``source``, if there is one."""
+    taken = {} if source is None else {name: getattr(source, name) for name in names}
+    return msgspec.structs.replace(limits, **taken)
+
+
+def _note_age_source(
+    command: TopicCreate, record: TopicRecord, inherited: Retention | None
+) -> None:
+    """Record whether the maximum age is the topic's own, which exempts it from idle deletion."""
+    if command.retention is None or "max_age_ms" in command.keep:
+        return
+    if "max_age_ms" in command.reset:
+        record.inherited_age_ms = (inherited or Retention()).max_age_ms
+    elif inherited is not None and command.retention.max_age_ms == record.inherited_age_ms:
         record.inherited_age_ms = None
-    return is_claimed
 
 
 def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:

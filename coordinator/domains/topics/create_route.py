@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.api.field_rules import check_choice, invalid
-from coordinator.api.http.params import omitted_limits
+from coordinator.api.http.params import mark_unset_limits
 from coordinator.api.http.routes import answer_json, call
 from coordinator.api.reading import NowView, fresh
 from coordinator.domains.topics.model import read_topic
@@ -31,6 +31,10 @@ def check_create(request: TopicCreate) -> None:
     for name in request.keep:
         check_choice("keep", name, Retention.__struct_fields__)
     retention = request.retention
+    for name in request.reset:
+        check_choice("reset", name, Retention.__struct_fields__)
+        if retention is None or name in request.keep:
+            raise invalid("reset", "must name only limits that retention sets")
     if retention is not None and 0 < retention.max_age_ms < AGE_TICK_MIN_MS:
         raise invalid(
             "retention.max_age_ms", f"must be at least {AGE_TICK_MIN_MS} ms, or 0 for no limit"
@@ -41,7 +45,7 @@ async def serve_create(request: Request, body: TopicCreate) -> Response:
     """Create a topic, or change the limits that the JSON body names."""
     node = request.app.state.node
     if body.retention is not None:
-        body.keep = [*body.keep, *omitted_limits((await request.json())["retention"])]
+        mark_unset_limits(body, (await request.json())["retention"])
     if body.keep and node.machine.format < features.KEPT_LIMITS:
         check_create(body)
         await _replace_keep(node, body)

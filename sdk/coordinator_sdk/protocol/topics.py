@@ -12,7 +12,7 @@ from typing import ClassVar
 from msgspec import Struct
 
 from .kv import Guard, Id
-from .requests import ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
+from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
 from .tickets import ChangeResult
 
 LATEST = "latest"
@@ -40,15 +40,17 @@ class TopicCreate(ChangeRequest["TopicResult"], tag="topics.create"):
     """Create a topic, or change its retention.
 
     Without ``retention``, an existing topic is left unchanged. ``keep`` names the limits that an
-    existing topic keeps, regardless of ``retention``.
+    existing topic keeps, regardless of ``retention``. ``reset`` names the limits that return to the
+    values of the topic's retention rule, if it has one.
     """
 
-    fields_since: ClassVar = {"keep": 6}
+    fields_since: ClassVar = {"keep": 6, "reset": OVERLOOKED}
 
     namespace: str
     topic: str
     retention: Retention | None = None
     keep: list[str] = []
+    reset: list[str] = []
 
 
 class TopicDelete(ChangeRequest["TopicResult"], tag="topics.delete"):

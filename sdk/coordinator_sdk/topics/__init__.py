@@ -291,7 +291,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         """Create a topic, or change its retention. The oldest messages are removed first.
 
         An omitted limit keeps its value, or in a new topic has that of its rule or the default.
-        None resets a limit to its default, and 0 removes it.
+        None resets a limit to that of the rule or the default, and 0 removes it.
 
         Args:
             topic: Name of the topic.
@@ -310,8 +310,10 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         for name, value in limits.items():
             if value is not None:
                 setattr(retention, name, getattr(current, name) if value is UNSET else value)
+        reset = [name for name, value in limits.items() if value is None]
+        request = TopicCreate(self._namespace, topic, retention, keep, reset)
         try:
-            return await self._link.call(TopicCreate(self._namespace, topic, retention, keep))
+            return await self._link.call(request)
         except UpgradeNeeded:
             return await self._link.call(TopicCreate(self._namespace, topic, retention))
 

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 
+import httpx
 import pytest
 
 from coordinator_sdk import Client
@@ -40,3 +41,20 @@ async def test_a_rule_is_set_shown_and_deleted(client: Client) -> None:
         await topics.set_rule("ruled.>", max_messages=-1)
     assert (await topics.delete_rule("ruled.>")).changed
     assert not (await topics.get("ruled.a")).rule
+
+
+@pytest.mark.parametrize("own_age", [99, 60])
+@pytest.mark.parametrize("through", ["sdk", "http"])
+async def test_none_returns_a_topic_to_its_rule(client: Client, own_age: int, through: str) -> None:
+    """The topic gets the rule's age, can be deleted as idle again, and keeps its other limits."""
+    await client.topics.set_rule("ruled.>", max_age=60, max_idle=3600)
+    await client.topics.create("ruled.a", max_age=own_age, max_messages=7)
+    assert (await client.topics.get("ruled.a")).max_idle_ms == 0
+    if through == "sdk":
+        await client.topics.create("ruled.a", max_age=None)
+    else:
+        async with httpx.AsyncClient(base_url=client.endpoint, trust_env=False) as http:
+            body = {"retention": {"max_age_ms": None}}
+            (await http.put("/v1/topics/ruled.a", json=body)).raise_for_status()
+    topic = await client.topics.get("ruled.a")
+    assert (topic.retention, topic.max_idle_ms) == (Retention(60_000, 7), 3_600_000)

@@ -2506,6 +2506,7 @@ export interface TopicCreate {
   topic: string;
   retention?: RetentionParams | null;
   keep?: string[];
+  reset?: string[];
 }
 
 export interface TopicDelete {
