@@ -110,7 +110,8 @@ class PeerFrame(Struct, array_like=True, gc=False):
 
     ``placed`` precedes ``messages``, so a follower knows that an entry is its own before it applies
     it. ``clocks`` holds the sender's clock reading. It is a list of one element because an
-    oversized frame is split by its lists.
+    oversized frame is split by its lists. Likewise, ``idle`` has one element if the sender is a
+    follower at which nobody waits for a commit. Releases up to 0.7 neither send nor read it.
     """
 
     placed: list[Placed] = []
@@ -124,6 +125,7 @@ class PeerFrame(Struct, array_like=True, gc=False):
     chains: list[ChainAt] = []
     states_wanted: list[StateWanted] = []
     relayed: list[Relayed] = []
+    idle: list[bool] = []
 
 
 encode_frame: Final = msgspec.msgpack.Encoder().encode

@@ -7,6 +7,7 @@ spec:
         - name: coordinator
           command: [sh, -c, "trap exit TERM; sleep infinity & wait"]
           args: null
+          lifecycle: null
           startupProbe: null
           livenessProbe: null
           readinessProbe: null

@@ -50,7 +50,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      # This covers the preStop hook, and a minute for the shutdown.
+      terminationGracePeriodSeconds: 300
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -120,6 +121,11 @@ spec:
               containerPort: 2379
             - name: peer
               containerPort: 2380
+          # The member keeps serving until a large fleet has recovered from the previous restart.
+          lifecycle:
+            preStop:
+              exec:
+                command: [coordctl, endpoint, ready, --wait-for-standbys=4m]
           # A member starts responding after the first leader election.
           startupProbe:
             httpGet: &livez

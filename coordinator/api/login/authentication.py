@@ -8,6 +8,7 @@ is off, credentials are ignored.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import time
@@ -18,7 +19,7 @@ from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.credentials import LOGIN_MS_MAX, Credentials
 from coordinator.api.login.credentials.jwt import TOKEN_BYTES_MAX
-from coordinator.api.login.credentials.limiter import LoginLimiter
+from coordinator.api.login.credentials.limiter import LoginAttempt, LoginLimiter
 from coordinator.api.login.credentials.proof import (
     CredentialRefused,
     CredentialTooLong,
@@ -235,10 +236,23 @@ class Authenticator:
             Exhausted: Too many attempts have failed, or too many are in progress.
         """
         try:
+            await self._limiter.wait_for_undecided(user, address_of(origin))
+        except Exhausted:
+            self._record_login(user, origin, "busy")
+            raise
+        try:
             attempt = self._limiter.admit(user, address_of(origin))
         except CoordinatorError:
             self._record_login(user, origin, "too many failures")
             raise
+        verification = asyncio.create_task(self._decide(attempt, user, password, origin))
+        self._limiter.track(attempt, verification)
+        # The verification outlives a client that leaves, or a correct login would count as failed.
+        await asyncio.wait([verification])
+        return verification.result()
+
+    async def _decide(self, attempt: LoginAttempt, user: str, password: str, origin: str) -> int:
+        """Verify the password of an admitted attempt, and record the result."""
         try:
             is_correct, revision = await self._check_password(user, password)
         except Exhausted:

@@ -9,8 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.cli import fields, output, tables
+from coordinator.cli.cluster.standby_wait import wait_for_standbys
 from coordinator.cli.errors import ERROR, REFUSALS, message_of, message_with_hint
-from coordinator.cli.values import integer
+from coordinator.cli.values import integer, seconds
 from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
 
 if TYPE_CHECKING:
@@ -45,7 +46,15 @@ def add(command_set: CommandSet) -> None:
     hashes.add_argument("--rev", type=integer, default=0, help="hash the keys as of this revision")
     cluster_flag(hashes)
     about = "check whether each endpoint is ready, without logging in"
-    cluster_flag(group.command("ready", ready, "", about))
+    readiness = group.command("ready", ready, "", about)
+    cluster_flag(readiness)
+    readiness.add_argument(
+        "--wait-for-standbys",
+        type=seconds,
+        metavar="TIMEOUT",
+        help="first wait, as `upgrade` does before a restart, until the endpoints have about as "
+        "many standby connections as clients",
+    )
 
 
 def cluster_flag(parser: Any) -> None:
@@ -96,14 +105,18 @@ def _http_get(context: Context, url: str, timeout: float) -> str:
     Raises:
         OSError: It does not answer, or with an error.
     """
+    from http.client import HTTPException
     from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
     ssl_context = (context.tls or TLS()).context() if url.startswith("https://") else None
     # Like the SDK, ignore any HTTP proxy in the environment.
     opener = build_opener(ProxyHandler({}), HTTPSHandler(context=ssl_context))
-    with opener.open(url, timeout=timeout) as answer:
-        text: str = answer.read().decode()
-        return text
+    try:
+        with opener.open(url, timeout=timeout) as answer:
+            text: str = answer.read().decode()
+            return text
+    except HTTPException as error:
+        raise OSError(str(error)) from error
 
 
 # ---------------------------------------------------------------- ready
@@ -113,6 +126,8 @@ async def ready(context: Context) -> int:
     """Ask each endpoint for ``/readyz``."""
     context.arguments(0, 0, "endpoint ready takes no arguments")
     endpoints = await endpoints_of(context)
+    if (within := context.flags.wait_for_standbys) is not None:
+        await wait_for_standbys(partial(metrics_of, context), endpoints, within)
     reasons = await asyncio.gather(
         *(asyncio.to_thread(_why_not_ready, context, endpoint) for endpoint in endpoints)
     )

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from coordinator import __version__
 from coordinator.cli import output
+from coordinator.cli.cluster.endpoint import metrics_of
+from coordinator.cli.cluster.standby_wait import UNPREPARED_MAX, wait_for_standbys
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator_sdk import PermissionDenied
@@ -56,7 +59,8 @@ def add(command_set: CommandSet) -> None:
         "Install the new release on each machine beforehand, or as part of the restart command: "
         "--restart 'ssh $HOST sudo systemctl restart coordinator'. Before a leader is restarted, "
         "leadership is transferred to another member. The upgrade waits until each member is "
-        "serving and has caught up, and stops at the first member that fails to do so."
+        "serving and has caught up, and stops at the first member that fails to do so. With "
+        "many clients, each restart also waits until they have reopened their standby connections."
     )
 
 
@@ -201,6 +205,11 @@ class _Upgrade:
         """
         name, flags = member_name(member), self._context.flags
         statuses = await self.require_health()
+        connections = sum(status.connections for status in statuses.values())
+        if len(self._members) > 1 and connections > UNPREPARED_MAX:
+            urls = [each.client_urls[0] for each in self._members]
+            await wait_for_standbys(partial(metrics_of, self._context), urls, flags.within)
+            statuses = await self.require_health()
         before = statuses[member.member]
         leads = before.engine == "raft" and before.leader == member.member
         if leads and len(self._members) > 1:

@@ -143,6 +143,7 @@ class RaftClusterView(ClusterView):
             comparison=self.comparison,
             rebuild=self._rebuild,
             relay=self.relay,
+            is_idle=self._is_idle,
             schedule=host.schedule,
             on_refused=self._refused,
             on_failure=host.on_failure,
@@ -317,6 +318,10 @@ class RaftClusterView(ClusterView):
         self._peers.follow_members()
         if self._member_id in self._replica.machine.removed:
             self._host.on_failure(MemberRemoved("this member was removed from the cluster"))
+
+    def _is_idle(self) -> bool:
+        """Return whether this member is a follower at which nobody waits for a commit."""
+        return not (self._replica.is_leader or self._host.hub.is_watched or self.pending_commands())
 
     def _refused(self, reason: str) -> None:
         kinds = {REMOVED: MemberRemoved, OLD_RELEASE: ReleaseTooOld}

@@ -57,7 +57,7 @@ INCARNATIONS_KEPT: Final = 16
 MSG_SNAP: Final = MessageType.MSG_SNAP
 MSG_PRE_VOTE: Final = MessageType.MSG_PRE_VOTE
 COMMIT_SECONDS: Final = 0.005
-"""How long a commit notice waits to ride along with new entries before it is sent on its own."""
+"""How long a commit notice for an idle follower waits for new entries that can carry it."""
 UNKNOWN_MAX: Final = 16
 """Limit on links to peers that are not in this member's state yet."""
 UNKNOWN_URLS_MAX: Final = 8
@@ -87,6 +87,7 @@ class Peers:
     Attributes:
         incarnation: Identifies this process among all starts of the member.
         own_urls: This member's peer URLs, used until the replicated state has them.
+        is_idle: Returns whether this member is a follower at which nobody waits for a commit.
         schedule: Requests a turn of the node's loop.
         on_refused: Called with the reason if a peer refuses this member permanently.
         on_failure: Called if an incoming frame broke an invariant; the member must stop.
@@ -109,6 +110,7 @@ class Peers:
     comparison: Comparison
     rebuild: Rebuild
     relay: Relay
+    is_idle: Callable[[], bool]
     schedule: Callable[[], None]
     on_refused: Callable[[str], None]
     on_failure: Callable[[BaseException], None]
@@ -159,7 +161,7 @@ class Peers:
                 self._send_snapshot(message)
             else:
                 self.outbox.add(message)
-        for member, lost in self.outbox.flush(self.replica.now_ms):
+        for member, lost in self.outbox.flush(self.replica.now_ms, is_idle=self.is_idle()):
             self.raw.report_unreachable(member)
             if lost.forwards:
                 self.forwarding.unsent([forward.call for forward in lost.forwards])
@@ -294,6 +296,7 @@ class Peers:
 
     def take(self, member: int, parts: PeerFrame) -> None:
         """Route a frame's parts; a `Placed` goes before the messages that may commit its entry."""
+        self.outbox.record_idle(member, is_idle=bool(parts.idle))
         for clock_ms in parts.clocks:
             self.forwarding.record_clock(member, clock_ms)
         for placed in parts.placed:

@@ -1,8 +1,10 @@
 """Batches messages to the other members: one frame for each at the end of a turn.
 
-A message that carries only a new commit index is held back for a moment. Under a steady stream of
-writes the next entries carry that index too, so each write costs a follower one turn and one
-answer, not two of each.
+A follower learns of a commit at once, unless its last frame said that it is *idle*: it has no
+watcher and no pending command. Under a steady stream of writes, a message that carries only a new
+commit index is held back from an idle follower for a moment. The next entries carry that index too,
+so each write costs the follower one turn and one answer, not two of each. This affects only when a
+message leaves, and Raft is safe under any delay.
 """
 
 from __future__ import annotations
@@ -52,8 +54,7 @@ class Outbox:
         self._network = network
         self.frames: dict[int, PeerFrame] = {}
         self.commits: dict[int, Message] = {}
-        self._placed: dict[int, int] = {}
-        """By follower: the index of its last forwarded command, until it is told of the commit."""
+        self._idle_members: set[int] = set()
         self._has_entries = self._is_busy = False
         self._entries_ms = 0
 
@@ -73,8 +74,6 @@ class Outbox:
     def place(self, member: int, placed: Placed) -> None:
         """Tell a follower what became of its command."""
         self._frame(member).placed.append(placed)
-        if placed.index:
-            self._placed[member] = placed.index
 
     def renew(self, member: int, renew: Renew) -> bool:
         """Ask the leader about leases; False if there is no link to it."""
@@ -113,8 +112,10 @@ class Outbox:
             if message.entries:
                 self._has_entries = True
                 self.commits.pop(member, None)  # This message carries the commit index too.
-            elif self._is_busy and not self._awaits_commit(member, message.commit):
+            elif self._is_busy:
                 self.commits[member] = message
+                if member not in self._idle_members:
+                    self._frame(member)  # `flush` adds the commit to every frame.
                 return
         messages = self._frame(member).messages
         if messages and _supersedes(message, messages[-1]):
@@ -122,12 +123,14 @@ class Outbox:
         else:
             messages.append(message)
 
-    def _awaits_commit(self, member: int, commit: int) -> bool:
-        """Whether a follower's clients wait for a commit; notes that ``commit`` is sent now."""
-        placed = self._placed.get(member, 0)
-        if 0 < placed <= commit:
-            del self._placed[member]
-        return placed > 0
+    def record_idle(self, member: int, *, is_idle: bool) -> None:
+        """Record whether a member is idle; if not, the next flush sends its held-back commit."""
+        if is_idle:
+            self._idle_members.add(member)
+            return
+        self._idle_members.discard(member)
+        if member in self.commits:
+            self._frame(member)
 
     def send_commits(self) -> None:
         """Send the held-back commit messages with the next flush."""
@@ -135,11 +138,12 @@ class Outbox:
         for member, message in commits.items():
             self._frame(member).messages.append(message)
 
-    def flush(self, clock_ms: int) -> list[tuple[int, PeerFrame]]:
+    def flush(self, clock_ms: int, *, is_idle: bool = False) -> list[tuple[int, PeerFrame]]:
         """Send all frames; return those that could not be sent, each with its member.
 
         Args:
             clock_ms: This member's clock, which every frame carries.
+            is_idle: Whether this member is an idle follower.
         """
         if self._has_entries:
             self._has_entries = False
@@ -152,9 +156,12 @@ class Outbox:
             if member in commits:
                 frame.messages.append(commits.pop(member))
             frame.clocks.append(clock_ms)
+            if is_idle:
+                frame.idle.append(True)
             data = encode_frame(frame)
             if len(data) > FRAME_BYTES:
                 frame.clocks.clear()  # The next frame carries the time.
+                frame.idle.clear()
                 lost += [(member, part) for part in self._send_parts(member, frame)]
             elif not send(member, data):
                 lost.append((member, frame))

@@ -649,6 +649,11 @@ class WatchHub:
         behind = max(self.revision + 1 - watcher.next_revision, 0)
         return Lag(stream, watcher.span, watcher.state, watcher.next_revision, behind, sink)
 
+    @property
+    def is_watched(self) -> bool:
+        """Whether there is any watcher or listener; unlike `len`, this takes constant time."""
+        return bool(self._sinks or self.listeners.by_key)
+
     def __len__(self) -> int:
         return sum(map(len, self._sinks.values())) + len(self.listeners)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from asyncio.subprocess import PIPE
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,6 +15,7 @@ from coordinator_sdk.testing import CoordinatorProcess
 from tests.drill.fleet.commands import note
 from tests.drill.fleet.harness import UNEVENNESS_MAX, Fleet, running_fleet
 from tests.releases.released import unpack
+from tests.support import ctl, production
 from tests.support.processes import START_SECONDS, start
 
 CLIENTS, LIGHT_CLIENTS = 2000, 10_000
@@ -184,14 +186,44 @@ async def _member_failure(running: Fleet, fault: str, target: str) -> Result:
     return result | {"settled_s": await running.settle()}
 
 
+async def _upgrade(running: Fleet) -> bool:
+    """Run `coordctl upgrade`, and do the work of systemd for it; return whether it succeeded."""
+    cluster = running.cluster
+    members = {member.name: member for member in cluster.members}
+    endpoints = ",".join(cluster.urls)
+    root = {"COORDINATOR_USER": "root", "COORDINATOR_PASSWORD": production.ROOT_PASSWORD}
+    environment = ctl.environment(endpoints) | production.environment() | root
+    for name in ctl.PATIENT:  # An operator has the default timeouts.
+        del environment[name]
+    process = await asyncio.create_subprocess_exec(
+        *ctl.Ctl(endpoints).command("upgrade", "--all", "--restart", "echo $MEMBER; read reply"),
+        env=environment,
+        stdin=PIPE,
+        stdout=PIPE,
+    )
+    assert process.stdin is not None
+    assert process.stdout is not None
+    try:
+        async for data in process.stdout:
+            line = data.decode().strip()
+            if line in members:
+                await _stop(members[line])
+                await start(members[line])
+                process.stdin.write(b"\n")
+            else:
+                note(line)
+        return await process.wait() == 0
+    finally:
+        process.stdin.close()
+        if process.returncode is None:
+            process.kill()
+
+
 async def _rolling_restart(running: Fleet) -> Result:
-    """Restart each member as soon as the previous one is ready and all clients are connected."""
+    """Restart the members as the manual says, with `coordctl upgrade`."""
     clients, began = running.clients, time.monotonic()
-    for member in running.cluster.members:
-        await _stop(member)
-        await start(member)
-        await clients.until_all("connected", RECOVERY_SECONDS)
-    result: Result = {"restarted_s": _since(began, True)}
+    is_restarted = await _upgrade(running)
+    result: Result = {"restarted_s": _since(began, is_restarted)}
 
     def unevenness(status: Counter[str]) -> float:
         return max(running.connections(status)) * len(running.cluster.members) / clients.clients

@@ -83,6 +83,7 @@ class One:
             network=self.network,  # type: ignore[arg-type]
             outbox=self.outbox,
             own_urls=("http://127.0.0.1:1",),
+            is_idle=lambda: False,
             schedule=lambda: self.turns.append(None),
             on_refused=self.refusals.append,
             on_failure=self.failures.append,

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import msgspec
+
 from coordinator.node.peers.outbox import BUSY_MS, Outbox
 from coordinator.replica.effects import Proposal
-from coordinator.wire.peer import Placed, decode_frame
+from coordinator.wire.peer import PeerFrame, decode_frame, encode_frame
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Put
 from tests.engines.raft.fake_peers import One
@@ -32,7 +34,9 @@ class Framed(Replicas):
         """Bring a frame."""
         self.frames += 1
         self._due[to] = None
-        for message in decode_frame(frame).messages:
+        parts = decode_frame(frame)
+        self._outboxes[to].record_idle(sender, is_idle=bool(parts.idle))
+        for message in parts.messages:
             self._deliver(sender, message)
 
     def put(self, number: int) -> None:
@@ -55,7 +59,7 @@ class Framed(Replicas):
             effects = replica.turn()
             for message in effects.messages:
                 outbox.add(message)
-            assert outbox.flush(self.now_ms) == []
+            assert outbox.flush(self.now_ms, is_idle=not replica.is_leader) == []
             for append in effects.appends:
                 replica.order.persisted(append)
             while replica.apply():
@@ -101,6 +105,7 @@ def test_consecutive_writes_cost_one_round_trip_per_follower():
 def test_an_isolated_commit_is_sent_at_once():
     """The commit of a write with no others shortly before it is sent without delay."""
     one = One()
+    one.outbox.record_idle(2, is_idle=True)
     one.outbox.add(_commit(2, 5, Entry(1, 6)))
     one.outbox.flush(BUSY_MS * 10)
     one.outbox.add(_commit(2, 6))
@@ -108,8 +113,10 @@ def test_an_isolated_commit_is_sent_at_once():
 
 
 def _busy() -> One:
-    """Give a member that has just sent entries twice."""
+    """Give a member that has just sent entries twice, and whose followers are idle."""
     one = One()
+    for member in (2, 3):
+        one.outbox.record_idle(member, is_idle=True)
     for index in (5, 6):
         one.outbox.add(_commit(2, index, Entry(1, index + 1)))
         one.outbox.flush(1000 + index)
@@ -130,16 +137,27 @@ def test_a_commit_is_piggybacked_on_the_next_frame():
 
 
 def test_a_follower_with_waiting_callers_gets_commits_at_once():
-    """A follower answers its own commands only after it has applied them, so its commits are not
-    delayed."""
+    """Commits are held back only while the follower's last frame says that it is idle."""
     one = _busy()
-    one.outbox.place(2, Placed(1, 7, 1))
-    one.outbox.flush(1007)
     one.outbox.add(_commit(2, 7))
     one.outbox.add(_commit(3, 7))
+    one.peers.take(2, PeerFrame())
     assert _flushed_commits(one.outbox, one.network, 1007) == [(2, 7)]
     one.outbox.add(_commit(2, 8))
-    assert _flushed_commits(one.outbox, one.network, 1008) == []
+    assert _flushed_commits(one.outbox, one.network, 1008) == [(2, 8)]
+    one.peers.take(2, PeerFrame(idle=[True]))
+    one.outbox.add(_commit(2, 9))
+    assert _flushed_commits(one.outbox, one.network, 1009) == []
+
+
+def test_a_follower_of_an_older_release_gets_commits_at_once():
+    """A follower whose frames lack the field ``idle`` may have waiting callers."""
+    one = _busy()
+    fields = msgspec.msgpack.decode(encode_frame(PeerFrame()))
+    older_fields = fields[: PeerFrame.__struct_fields__.index("idle")]
+    one.peers.received(2, msgspec.msgpack.encode(older_fields))
+    one.outbox.add(_commit(2, 7))
+    assert _flushed_commits(one.outbox, one.network, 1007) == [(2, 7)]
 
 
 async def test_the_last_commit_is_sent_without_another_write():

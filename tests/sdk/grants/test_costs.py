@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 
@@ -39,3 +40,12 @@ async def test_a_grant_takes_two_requests_with_or_without_waiting(tmp_path: Path
                     "frames": calls.count("WebSocket.send"),
                 }
                 assert costs == dict.fromkeys(costs, 4), "two for each of two grants"
+
+
+async def test_a_new_client_has_its_first_lock_after_three_round_trips(tmp_path: Path) -> None:
+    """The greeting with any login, the session and the lock each take one frame."""
+    async with running(tmp_path, domains=apis()) as member, AsyncExitStack() as stack:
+        with counted_calls() as calls:
+            client = await stack.enter_async_context(Client(member.url))
+            await stack.enter_async_context(client.locks.lock("a", ttl=TTL))
+        assert calls.count("WebSocket.send") == 3

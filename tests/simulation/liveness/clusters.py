@@ -63,7 +63,7 @@ class LivenessCluster(Cluster):
         if target in self.slow:
             start = max(self.loop.now, self._busy_until.get((source, target), 0))
             self._busy_until[source, target] = start + len(frame) / SLOW_BYTES_PER_SECOND
-        return None if self.count_messages(count - len(parts.clocks)) else ()
+        return None if self.count_messages(count - len(parts.clocks) - len(parts.idle)) else ()
 
     def count_messages(self, count: int) -> bool:
         """Count messages; return False if they are part of a storm, and must be dropped."""

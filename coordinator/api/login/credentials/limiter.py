@@ -7,10 +7,14 @@ choose to share it, and made-up names take no memory.
 One address alone can't lock a user out, because it gets fewer attempts per user than the user's own
 bucket holds. At an address where the user has logged in before, only the bucket of that pair
 applies, so failures elsewhere have no effect.
+
+An attempt takes its tokens in advance, so that concurrent guesses gain nothing. A login that finds
+a bucket empty waits for the attempts that hold its tokens, because they may turn out to be correct.
 """
 
 from __future__ import annotations
 
+import asyncio
 import ipaddress
 import secrets
 from dataclasses import dataclass
@@ -33,6 +37,8 @@ PAIR_SECONDS: Final = 10.0
 """Time in which the bucket of a user and address regains one token; longer than `USER_SECONDS`."""
 LOGGED_IN_MAX: Final = 16_384
 """How many pairs of user and address with a successful login are kept; the oldest are dropped."""
+WAITING_MAX: Final = 4096
+"""How many logins may wait for the results of others."""
 
 
 class Buckets:
@@ -90,6 +96,59 @@ class LoginLimiter:
         self._pairs = Buckets(PAIR_BURST, PAIR_SECONDS)
         self._key = secrets.token_bytes(16)
         self._logged_in: dict[bytes, None] = {}
+        self._undecided: dict[tuple[Buckets, str], set[asyncio.Task[int]]] = {}
+        """The verifications in progress, by the bucket from which they took a token."""
+        self._queue = asyncio.Lock()
+        self._waiting = 0
+
+    async def wait_for_undecided(self, user: str, address: str) -> None:
+        """Wait until only real failures can make `admit` refuse an attempt.
+
+        Raises:
+            Exhausted: Too many logins are waiting.
+        """
+        if not self._blockers(user, address):
+            return
+        if self._waiting >= WAITING_MAX:
+            raise Exhausted("too many concurrent logins; try again later", limit="logins")
+        self._waiting += 1
+        try:
+            async with self._queue:  # A result wakes only the first login in line.
+                while blockers := self._blockers(user, address):
+                    await asyncio.wait(blockers, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self._waiting -= 1
+
+    def track(self, attempt: LoginAttempt, verification: asyncio.Task[int]) -> None:
+        """Treat an attempt as undecided until its verification ends."""
+
+        def forget(_: object) -> None:
+            for bucket in attempt.taken:
+                self._undecided[bucket].remove(verification)
+                if not self._undecided[bucket]:
+                    del self._undecided[bucket]
+            if not verification.cancelled():
+                verification.exception()  # Otherwise, asyncio logs it if the client has left.
+
+        for bucket in attempt.taken:
+            self._undecided.setdefault(bucket, set()).add(verification)
+        verification.add_done_callback(forget)
+
+    def _blockers(self, user: str, address: str) -> set[asyncio.Task[int]]:
+        """Return the verifications that hold tokens of a login's first empty bucket."""
+        for buckets, name in self._buckets(user, address):
+            if buckets.take(name, self._clock()):
+                return self._undecided.get((buckets, name), set())
+            buckets.refund(name)
+        return set()
+
+    def _buckets(self, user: str, address: str) -> list[tuple[Buckets, str]]:
+        """Return the table and name of each bucket that applies to a login."""
+        pair = _pair(user, address)
+        wanted = [(self._pairs, pair)]
+        if _digest(pair, self._key, 16) not in self._logged_in:
+            wanted += [(self._addresses, network_of(address)), (self._users, user)]
+        return wanted
 
     def admit(self, user: str, address: str) -> LoginAttempt:
         """Count an attempt as failed in advance; `succeeded` reverses that.
@@ -97,13 +156,9 @@ class LoginLimiter:
         Raises:
             Exhausted: Too many attempts have failed for that user or from that address.
         """
-        now, network = self._clock(), network_of(address)
-        pair = f"{network} {user}"
-        wanted = [(self._pairs, pair)]
-        if _digest(pair, self._key, 16) not in self._logged_in:
-            wanted += [(self._addresses, network), (self._users, user)]
-        attempt = LoginAttempt(pair, [])
-        for buckets, name in wanted:
+        now = self._clock()
+        attempt = LoginAttempt(_pair(user, address), [])
+        for buckets, name in self._buckets(user, address):
             wait = buckets.take(name, now)
             if wait:
                 attempt.refund()
@@ -141,6 +196,10 @@ class LoginAttempt:
         """Refund the tokens that it took."""
         for buckets, name in self.taken:
             buckets.refund(name)
+
+
+def _pair(user: str, address: str) -> str:
+    return f"{network_of(address)} {user}"
 
 
 def _digest(name: str, key: bytes, size: int) -> bytes:
