@@ -177,7 +177,8 @@ class TLS(_Unpicklable):
             ssl.SSLError: A file has invalid contents.
         """
         context = dialling_context(self.ca)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        # The system's policy may be stricter.
+        context.minimum_version = max(context.minimum_version, ssl.TLSVersion.TLSv1_2)
         if self.cert is not None:
             with readable_pem(self.cert) as cert, readable_pem(self.key or self.cert) as key:
                 # Without a password, an encrypted key fails instead of prompting.

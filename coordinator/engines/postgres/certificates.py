@@ -36,7 +36,7 @@ def system_context(parameters: Mapping[str, str]) -> ssl.SSLContext:
         key = parameters.get("sslkey") or _default_file("postgresql.key")
         context.load_cert_chain(certificate, key, lambda: parameters.get("sslpassword", ""))
     if version := parameters.get("ssl_min_protocol_version"):
-        context.minimum_version = _tls_version(version)
+        context.minimum_version = max(context.minimum_version, _tls_version(version))
     if version := parameters.get("ssl_max_protocol_version"):
         context.maximum_version = _tls_version(version)
     return context
