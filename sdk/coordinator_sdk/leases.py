@@ -8,6 +8,7 @@ import contextlib
 from ._base.arguments import Duration, check_ttl, to_milliseconds
 from ._base.unused_warnings import warn_if_unused
 from ._connection.calls import LEAVE_SECONDS
+from ._connection.clock import now
 from ._connection.renewal import LOST, LeaseRenewals, Renewal
 from ._parts.pages import fetch_all_pages
 from ._parts.part import ClientPart
@@ -72,6 +73,7 @@ class Lease:
 
     def _start_renewing(self, renewals: LeaseRenewals, sent_at: float) -> None:
         self._renewal = renewals.add(self.id, self.ttl, sent_at, self._on_renewal_change)
+        self._renewal.start(now())
         self._leases._link.schedule_check_by(self._renewal.next_at)
 
     def _on_renewal_change(self, renewal: Renewal) -> None:

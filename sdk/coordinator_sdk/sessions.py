@@ -85,6 +85,7 @@ class Session:
         """The client's sessions that are not lost, by id."""
         living[id] = self
         self._renewal = link.renewals.add(id, ttl, sent_at, self._on_renewal_change)
+        self._renewal.start(now())
         link.schedule_check_by(self._renewal.next_at)
 
     @property

@@ -19,9 +19,11 @@ from fastapi.testclient import TestClient
 
 from coordinator.cli import coordctl
 from coordinator_sdk import Client, ConnectFailed, InvalidRequest, LockLost, NotHeld, testing
+from coordinator_sdk._connection.clock import now
 from coordinator_sdk.config import Configuration
 from coordinator_sdk.schedules import Schedules
 from coordinator_sdk.services import Services
+from coordinator_sdk.sessions import Session
 from coordinator_sdk.testing import free_port
 from coordinator_sdk.topics import Topics
 from coordinator_sdk.web import _options, _own_ports, _served_port, coordinated
@@ -101,6 +103,15 @@ async def test_a_blocked_event_loop_is_named(
         async with coordinator_client.locks.lock("a", ttl=1):
             with coordinator_sync_client.locks.lock("a"):  # Blocks until the session expires.
                 pass
+
+
+async def test_a_slow_cluster_is_not_called_a_blocked_event_loop(
+    coordinator_client: Client,
+) -> None:
+    """The answer that opens the session arrives only after its TTL."""
+    session = Session(coordinator_client._link, 1, 600, now() - 1200, {})
+    assert not session.alive
+    assert not session._renewal.stall
 
 
 async def test_a_port_without_an_address_is_reported(

@@ -68,6 +68,10 @@ class Renewal:
         self.stall: str = ""
         self.on_change: Callable[[Renewal], None] = on_change
 
+    def start(self, now: float) -> None:
+        """Record when the lease's grant arrived, so that a late one is not taken for a stall."""
+        self.next_at = max(self.next_at, now)
+
     def lose(self, reason: str) -> None:
         """Stop trusting the lease, for good."""
         if self.state != LOST:
