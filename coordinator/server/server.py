@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import errno
 import logging
-import math
 import socket
 import time
 from collections.abc import Callable, Generator, Sequence
@@ -21,6 +20,7 @@ from coordinator.net.peers.listening import bind_address
 from coordinator.net.peers.log_throttle import LogThrottle
 from coordinator.net.tls.listener import TlsListener
 from coordinator.net.tls.setup import client_credentials
+from coordinator.server.drain import drain
 from coordinator.server.http.protocol import HttpProtocol
 from coordinator.server.serving import Serving
 from coordinator.server.websocket.connection import WebSocketConnection
@@ -38,10 +38,6 @@ REJECTION_LOG_SECONDS = 10.0
 """Minimum interval between log lines about rejected TLS connections."""
 STOP_SECONDS = 1.5
 """Grace period for clients and pending requests when the server stops."""
-HAND_OVER_CLIENTS, HAND_OVER_PAUSE_SECONDS = 10, 0.1
-"""How fast a stopping member sends clients away: the others must manage that many handshakes."""
-HAND_OVER_STEPS_MAX = 70
-"""Keeps the whole stop below the 10 s after which Docker kills a container by default."""
 
 
 class CannotListen(Exception):
@@ -232,7 +228,7 @@ class Server(uvicorn.Server):
         serving = self._serving
         for server in self.servers:
             server.close()
-        await self._hand_over()
+        await drain(serving.node, serving.websockets)
         for web_socket in list(serving.websockets):
             web_socket.shutdown()
         serving.close_streams()
@@ -251,19 +247,3 @@ class Server(uvicorn.Server):
         transports += [client.transport for client in self.server_state.connections]
         for transport in transports:
             transport.abort()
-
-    async def _hand_over(self) -> None:
-        """Send the clients to the other members in batches, and serve the rest meanwhile."""
-        node, clients = self._serving.node, []
-        for web_socket in list(self._serving.websockets):
-            if web_socket.slot.is_standby:  # Its client can look for another one already.
-                web_socket.shutdown()
-            else:
-                clients.append(web_socket)
-        size = max(HAND_OVER_CLIENTS, math.ceil(len(clients) / HAND_OVER_STEPS_MAX))
-        while len(clients) > size and len(node.machine.members) > 1:
-            if node.stopped.is_set() or not node.cluster.reaches_leader():
-                return
-            for _ in range(size):
-                clients.pop().shutdown()
-            await asyncio.sleep(HAND_OVER_PAUSE_SECONDS)

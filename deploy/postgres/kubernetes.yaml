@@ -35,6 +35,8 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: coordinator
+  # A Deployment does not wait for a stopping pod. This lets its clients move before the next stops.
+  minReadySeconds: 60
   strategy:
     rollingUpdate:
       maxUnavailable: 0

@@ -11,6 +11,7 @@ import yaml
 
 from coordinator.cli.cluster import standby_wait
 from coordinator.cli.cluster.standby_wait import STALLED_SECONDS, UNPREPARED_MAX
+from coordinator.server.drain import BATCH_SECONDS_MAX, BATCHES_MAX
 from coordinator_sdk import Client
 from tests.support import processes
 from tests.support.ctl import Ctl
@@ -99,3 +100,10 @@ async def test_both_commands_wait_for_a_fleet(
         assert await asyncio.to_thread(hook.ends) == 0
         await asyncio.to_thread(upgrade.ends)
         assert "exited with status 3" in upgrade.stderr
+
+
+def test_a_deployment_stops_one_replica_at_a_time(repository: Path) -> None:
+    documents = yaml.safe_load_all((repository / "deploy/postgres/kubernetes.yaml").read_text())
+    (spec,) = (document["spec"] for document in documents if document["kind"] == "Deployment")
+    grace_seconds = spec["template"]["spec"]["terminationGracePeriodSeconds"]
+    assert spec["minReadySeconds"] >= grace_seconds > BATCHES_MAX * BATCH_SECONDS_MAX

@@ -156,5 +156,7 @@ def test_the_other_workloads_get_their_pods(kubernetes: Kubernetes) -> None:
     for file in ("postgres/kubernetes", "kubernetes-login/issuers", "kubernetes-login/client"):
         kubernetes.kubectl(*APPLY, f"deploy/{file}.yaml")
     containers(kubernetes, 4)
+    without_pauses = '{"spec": {"minReadySeconds": 0}}'
+    kubernetes.kubectl("patch", "deployment", "coordinator", "--patch", without_pauses)
     kubernetes.kubectl("patch", "deployment", "coordinator", "--patch-file", LOGIN_PATCH)
     shell(kubernetes, "kubectl rollout status deployment coordinator --timeout=2m")

@@ -63,6 +63,10 @@ class ConnectedClients:
         self._connected[connection] = client
         self._gone.pop(client, None)
 
+    def client_of(self, connection: object) -> int:
+        """Return the id of a connection's client; 0 if it is not tracked."""
+        return self._connected.get(connection, 0)
+
     def disconnected(self, connection: object, *, is_goodbye: bool) -> None:
         """Stop tracking a connection that has ended, with or without a hello.
 

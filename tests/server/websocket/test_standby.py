@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.server.server import HAND_OVER_CLIENTS
+from coordinator.server.drain import BATCH_CLIENTS_MIN, _Moves
 from coordinator.server.websocket.greeting import Greeting
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.cluster import STANDBY, Hello, HelloResult
@@ -136,7 +136,7 @@ async def test_a_stopping_member_sends_its_clients_away_in_batches(tmp_path: Pat
         member = cluster.members[cluster.leader()]
         sockets = [
             await stack.enter_async_context(member.web_socket())
-            for _ in range(8 * HAND_OVER_CLIENTS)
+            for _ in range(8 * BATCH_CLIENTS_MIN)
         ]
         member.server.stop()
         await sockets[-1].closed()
@@ -144,3 +144,21 @@ async def test_a_stopping_member_sends_its_clients_away_in_batches(tmp_path: Pat
         for _, notice in await asyncio.gather(*(socket.closed() for socket in sockets[:-1])):
             assert notice is not None
             assert len(notice.endpoints) == 2
+
+
+@pytest.mark.slow
+async def test_a_member_sees_that_its_client_has_arrived_elsewhere(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr("coordinator.server.drain.monotonic", lambda: 0.0)
+    async with together(tmp_path, election_timeout=1000) as cluster:
+        old, new, _ = cluster.members.values()
+        async with old.web_socket(greet=False) as first, new.web_socket(greet=False) as second:
+            client = (await first.greet()).client
+            moves = _Moves(old.node)
+            for connection in list(old.serving.websockets):
+                moves.begin(connection)
+            await first.closed()
+            assert moves.count_pending() == 1
+            await second.call(Hello(client=client), HelloResult)
+            await until(lambda: moves.count_pending() == 0)
