@@ -30,27 +30,45 @@ MOVE_SECONDS_MAX: Final = 5.0
 """A client that takes longer has probably exited, and is no longer awaited."""
 FIRST_MOVE_SECONDS_MAX: Final = 2.5
 """If no client has arrived by then, they have nowhere to go, and need this member back soon."""
+LEADERLESS_SECONDS_MAX: Final = 3.0
+"""A shorter loss of the leader is no reason to send all remaining clients away at once."""
+STANDBYS_PER_TURN: Final = 20
+"""Closing thousands in one turn of the loop would take so long that the peers drop their links."""
+STANDBY_PAUSE_SECONDS: Final = 0.005
 
 
 async def drain(node: Node, connections: Iterable[WebSocketConnection]) -> None:
     """Send all but the last batch of clients away, and serve the remaining ones meanwhile."""
-    clients = []
-    for connection in list(connections):
-        if connection.slot.is_standby:  # Its client can look for another one already.
-            connection.shutdown()
-        else:
-            clients.append(connection)
+    reached_at = monotonic() if node.cluster.reaches_leader() else -math.inf
+    clients = await _close_standbys(list(connections))
     size = max(BATCH_CLIENTS_MIN, math.ceil(len(clients) / BATCHES_MAX))
     moves = _Moves(node)
     due_at = monotonic()
     while len(clients) > size and len(node.machine.members) > 1:
-        if node.stopped.is_set() or not node.cluster.reaches_leader():
+        if node.cluster.reaches_leader():
+            reached_at = monotonic()
+        if node.stopped.is_set() or monotonic() >= reached_at + LEADERLESS_SECONDS_MAX:
             return
         if moves.count_pending() < MOVING_BATCHES_MAX * size or monotonic() >= due_at:
             for _ in range(size):
                 moves.begin(clients.pop())
             due_at += BATCH_SECONDS_MAX
         await sleep(PAUSE_SECONDS)
+
+
+async def _close_standbys(connections: list[WebSocketConnection]) -> list[WebSocketConnection]:
+    """Close the standbys, so that their clients look for others; return the other connections."""
+    clients = []
+    closed = 0
+    for connection in connections:
+        if not connection.slot.is_standby:
+            clients.append(connection)
+            continue
+        connection.shutdown()
+        closed += 1
+        if closed % STANDBYS_PER_TURN == 0:
+            await sleep(STANDBY_PAUSE_SECONDS)
+    return clients
 
 
 class _Moves:

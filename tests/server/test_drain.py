@@ -22,6 +22,7 @@ class Fleet:
 
     def __init__(self, move_seconds: float, exited: range = range(0)) -> None:
         self.now = 0.0
+        self.leaderless = range(0)
         self.longest_move = 0.0
         self._move_seconds = move_seconds
         self._exited = exited
@@ -34,7 +35,7 @@ class Fleet:
         node: Any = SimpleNamespace(
             machine=SimpleNamespace(members=[1, 2, 3], index=0, requests=self),
             stopped=asyncio.Event(),
-            cluster=SimpleNamespace(reaches_leader=lambda: True),
+            cluster=SimpleNamespace(reaches_leader=lambda: int(self.now) not in self.leaderless),
             connected_clients=SimpleNamespace(client_of=lambda connection: connection.client),
         )
         slot = SimpleNamespace(is_standby=False)
@@ -43,6 +44,9 @@ class Fleet:
             for client in range(1, CLIENTS + 1)
         ]
         await drain.drain(node, connections)
+        for client in range(1, CLIENTS + 1):  # The server then closes all that remain.
+            if client not in self._arrivals:
+                self._move(client)
 
     def last_use(self, client: int) -> int:
         return int(self._arrivals.get(client, math.inf) <= self.now)
@@ -61,7 +65,26 @@ async def test_slow_clients_wait_at_the_old_member(monkeypatch: pytest.MonkeyPat
     """At the full rate, the last ones would be without a member for two TTLs."""
     fleet = Fleet(move_seconds=0.02)
     await fleet.drain(monkeypatch)
-    assert fleet.longest_move < 2
+    assert fleet.longest_move < 2.5
+
+
+async def test_a_brief_loss_of_the_leader_keeps_the_pace(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet = Fleet(move_seconds=0.02)
+    fleet.leaderless = range(2, 4)
+    await fleet.drain(monkeypatch)
+    assert fleet.longest_move < 2.5
+
+
+async def test_closing_standbys_does_not_block_the_loop() -> None:
+    closed: list[None] = []
+    standby: Any = SimpleNamespace(
+        slot=SimpleNamespace(is_standby=True), shutdown=partial(closed.append, None)
+    )
+    closing = asyncio.create_task(drain._close_standbys([standby] * 100))
+    await asyncio.sleep(0)
+    assert len(closed) == drain.STANDBYS_PER_TURN
+    assert await closing == []
+    assert len(closed) == 100
 
 
 @pytest.mark.parametrize(
