@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import select
 import socket
+import struct
+import sys
 import threading
 import time
 from collections import deque
@@ -13,6 +15,9 @@ from collections.abc import Sequence
 HOST = "127.0.0.1"
 CHUNK_BYTES = 65_536
 STALL_SECONDS = 5.0
+SO_TIMESTAMPNS = 35
+"""Linux's option that reports when data arrived; Python has no name for it."""
+TIMESPEC = struct.Struct("ll")
 
 
 def unbuffered(connection: socket.socket) -> socket.socket:
@@ -22,10 +27,20 @@ def unbuffered(connection: socket.socket) -> socket.socket:
     return connection
 
 
+def receive_with_age(connection: socket.socket) -> tuple[bytes, float]:
+    """Return received data, and the seconds since its last byte arrived; 0 if that is unknown."""
+    data, timestamps, _, _ = connection.recvmsg(CHUNK_BYTES, socket.CMSG_SPACE(TIMESPEC.size))
+    if not timestamps:
+        return data, 0.0
+    seconds, nanoseconds = TIMESPEC.unpack(timestamps[0][2])
+    return data, max(0.0, time.time() - seconds - nanoseconds / 1e9)
+
+
 class Relay:
     """Forwards each of its `ports` to a target port, with half a round trip in each direction.
 
     It waits in `select`, because event loops round their timers to milliseconds.
+    The delay counts from the arrival of the data, because a real link does not wait for a CPU.
     One thread serves all connections and sends block, so it suits only light traffic.
     """
 
@@ -67,13 +82,17 @@ class Relay:
             near.close()
         else:
             self._other_end |= {near: far, far: near}
+            if sys.platform == "linux":
+                for end in (near, far):
+                    end.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
 
     def _receive(self, sender: socket.socket) -> None:
-        due = time.perf_counter() + self._delay
         receiver = self._other_end[sender]
         data = b""
+        age = 0.0
         with contextlib.suppress(OSError):
-            data = sender.recv(CHUNK_BYTES)
+            data, age = receive_with_age(sender)
+        due = time.perf_counter() - age + self._delay
         self._in_flight.append((due, receiver, data))
         if not data:
             del self._other_end[sender], self._other_end[receiver]

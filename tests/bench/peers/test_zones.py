@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.bench.peers import __main__ as running
+from tests.bench.peers import relay as relaying
 from tests.bench.peers import report
 from tests.bench.peers.limit import limit_ms
 from tests.bench.peers.plan import LIMIT, ZONES
@@ -31,6 +32,19 @@ def test_the_relay_delivers_everything_before_it_closes() -> None:
             far.sendall(b"one")
             far.sendall(b"two")
         assert b"".join(iter(lambda: near.recv(10), b"")) == b"onetwo"
+
+
+def test_the_delay_counts_from_the_arrival(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Data that has waited for the relay is delayed only by the rest of its trip."""
+    relay = Relay([], 2000)
+    relay.close()
+    monkeypatch.setattr(relaying, "time", Mock(time=lambda: 7.75, perf_counter=lambda: 100.0))
+    sender = Mock()
+    arrival = relaying.TIMESPEC.pack(7, 500_000_000)
+    sender.recvmsg.return_value = b"data", [(0, 0, arrival)], 0, None
+    relay._other_end[sender] = Mock()
+    relay._receive(sender)
+    assert relay._deliver() == 0.75
 
 
 @pytest.mark.parametrize(
