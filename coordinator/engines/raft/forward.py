@@ -110,6 +110,8 @@ class Forwarding:
 
     def dispatch(self) -> None:
         """Send the queued commands, if there is a leader."""
+        if not (self._waiting or self._sent or self._is_paused):
+            return
         replica, lead = self._replica, self._replica.standing.lead
         if self._waiting:
             refuse_late(self._waiting, replica.now_ms, replica.refuse)

@@ -101,6 +101,8 @@ class Keepalive:
 
     def dispatch(self) -> None:
         """Send the queued requests, if there is a leader."""
+        if not (self._waiting or self._sent or self._is_paused):
+            return
         lead = self._replica.standing.lead
         if lead != self._lead:
             self._lead = lead

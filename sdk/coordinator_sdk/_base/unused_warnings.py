@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 import warnings
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 if TYPE_CHECKING:
@@ -100,16 +101,16 @@ def _is_executing(code: CodeType, line: int) -> bool:
     return False
 
 
-def _is_in_api(frame: FrameType) -> bool:
-    """Return whether a frame is one of those between a user's call and `warn_if_unused`."""
-    parent = str(frame.f_globals.get("__name__")).rpartition(".")[0]
-    return parent in ("coordinator_sdk", "coordinator_sdk._base")
+@lru_cache(maxsize=256)
+def _is_in_api(module: str) -> bool:
+    """Return whether a module's frames lie between a user's call and `warn_if_unused`."""
+    return module.rpartition(".")[0] in ("coordinator_sdk", "coordinator_sdk._base")
 
 
 def warn_if_unused(instance: UnusedT) -> UnusedT:
     """Record the user's line that created an object, for its warning, and return the object."""
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and _is_in_api(frame):
+    while frame is not None and _is_in_api(str(frame.f_globals.get("__name__"))):
         frame = frame.f_back
     return set_creation_site(instance, frame, is_sync=False)
 

@@ -198,7 +198,7 @@ class ClusterConnection(LoopBound):
     def send_if_open(self, body: BaseRequest[Any], sink: Sink, limit: float | None) -> None:
         """Send a request, unless the client is closed or was never started."""
         if self._loop is not None and not self.closed:
-            self.conversation.submit(call_for(body, sink, limit))
+            self.conversation.queue.append(call_for(body, sink, limit))
             self.wake()
 
     def open(self, stream: ClientStream[Any], limit: float | None = None) -> None:
@@ -244,13 +244,13 @@ class ClusterConnection(LoopBound):
         self._flushing = False
         try:
             self._send_queued()
+            self._check_within(TICK_SECONDS)
         except Exception as crash:
             self._on_crash(crash)
 
     def _send_queued(self) -> None:
         socket = self._socket
         conversation = self.conversation
-        self._check_within(TICK_SECONDS)
         if self._demand is not None and conversation.queue and not self._demand.done():
             self._demand.set_result(None)
         is_blocked = socket is not None and (not socket.can_send or self.standby.holds_calls)

@@ -39,6 +39,10 @@ UNHEARD_SECONDS_MAX = 5.0
 """A client that only receives sends a pong this often, as a download delays the member's pings."""
 _HEAD_BYTES_MAX = 65_536
 _TLS_ALERT = 0x15  # the first byte of a TLS alert record
+# Every message needs these, and Python 3.11 looks up the members of an enumeration slowly.
+_BINARY = Opcode.BINARY
+_OPEN = State.OPEN
+_CLOSED = State.CLOSED
 
 
 class _WithoutDebug(logging.LoggerAdapter[logging.Logger]):
@@ -171,7 +175,7 @@ class WebSocket(asyncio.Protocol):
         """Send one binary message, unless the connection is closing."""
         if self._transport is None or self._transport.is_closing():
             return
-        if self._core.state is State.OPEN:
+        if self._core.state is _OPEN:
             self._core.send_binary(payload)
             self._write_core()
 
@@ -272,27 +276,29 @@ class WebSocket(asyncio.Protocol):
         """
         core = self._core
         state = core.state
-        if state is State.CLOSED:
+        if state is _CLOSED:
             return
         core.receive_data(data)
+        frames: list[Any] = core.events_received()
         # The core starts to close after a close frame, and after a frame that it rejects.
-        is_rejected = core.state is not state
-        frames = cast("list[Frame]", core.events_received())
+        is_closing = is_rejected = core.state is not state
         for frame in frames:
-            if frame.opcode is Opcode.BINARY and frame.fin:
+            if frame.opcode is _BINARY and frame.fin:
                 self.on_message(memoryview(frame.data))
             elif frame.opcode in (Opcode.BINARY, Opcode.CONT):
                 self._add_fragment(frame)
             elif frame.opcode is Opcode.TEXT:
                 raise ConnectionLost("the server sent text instead of a binary WebSocket message")
-            elif frame.opcode is Opcode.CLOSE:
-                is_rejected = False
+            else:
+                is_rejected = is_rejected and frame.opcode is not Opcode.CLOSE
+                self._write_core()
+        if state is _OPEN and not is_closing:
+            self._note_progress(is_partial=not frames or bool(self._fragments))
+            return
         self._write_core()
         if is_rejected:
             core.receive_eof()  # The core gives its reason only once it is closed.
             raise ConnectionLost(f"the server sent an invalid WebSocket frame ({core.close_exc})")
-        if core.state is State.OPEN:
-            self._note_progress(is_partial=not frames or bool(self._fragments))
 
     def _note_progress(self, *, is_partial: bool) -> None:
         """Keep both ends from mistaking a slow download for silence."""
@@ -303,7 +309,7 @@ class WebSocket(asyncio.Protocol):
             self.on_progress(at - self._partial_since)
         else:
             self._partial_since = None
-        if at - self._sent_at > UNHEARD_SECONDS_MAX and self.can_send:
+        if at - self._sent_at > UNHEARD_SECONDS_MAX and self.can_send and self._core.state is _OPEN:
             self._core.send_pong(b"")
             self._write_core()
 
@@ -319,8 +325,8 @@ class WebSocket(asyncio.Protocol):
             return
         for data in self._core.data_to_send():
             if data:
-                self._sent_at = now()
                 self._transport.write(data)
+                self._sent_at = now()
             else:
                 self._transport.close()
                 return

@@ -83,7 +83,7 @@ class _Release(Sink):
         self._is_wanted = is_wanted
         self._answer = answer
         self._awaited_until = now() + LEAVE_SECONDS
-        self._backoff = Backoff(link.policy)
+        self._backoff: Backoff | None = None
 
     @property
     def _waiter(self) -> asyncio.Future[Any] | None:
@@ -99,6 +99,7 @@ class _Release(Sink):
         if not isinstance(exception, Exhausted) or now() + RETRY_SECONDS >= self._awaited_until:
             self._end_wait(exception)
         if _is_transient(exception) and not self._link.closed:
+            self._backoff = self._backoff or Backoff(self._link.policy)
             pause = self._backoff.next_pause()
             if self._waiter is not None:
                 pause = min(pause, RETRY_SECONDS)
