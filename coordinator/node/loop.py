@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, cast
 
 from coordinator.replica.expiry.deadlines import BUSY_CHECK_MS, CHECK_MS
@@ -41,6 +42,8 @@ INLINE_ENTRIES_MAX = 16
 """Largest batch written on the event loop if the disk is fast; waking the writer costs more."""
 INLINE_BYTES_MAX = 256 << 10
 """The same in bytes: writing more would hold up the loop even on a fast disk."""
+_data_of = attrgetter("data")
+_entries_of = attrgetter("entries")
 
 
 class TurnLoop:
@@ -218,7 +221,10 @@ class TurnLoop:
             for append in effects.appends:
                 self._write(append)
             if effects.appends and not self._writes and replica.has_work:
-                continue  # Acknowledge durable entries before applying any.
+                # The leader waits for the acknowledgement of entries, but not of a commit notice.
+                has_entries = any(map(_entries_of, effects.appends))
+                if has_entries or not replica.has_committed:
+                    continue
             if not replica.has_committed:
                 return
             if self._apply():
@@ -264,7 +270,7 @@ class TurnLoop:
         entries = append.entries
         return (
             0 < len(entries) <= INLINE_ENTRIES_MAX
-            and sum([len(entry.data) for entry in entries]) <= INLINE_BYTES_MAX
+            and sum(map(len, map(_data_of, entries))) <= INLINE_BYTES_MAX
             and self._log.write_now(LogBatch(None, entries, append.hard_state))
         )
 

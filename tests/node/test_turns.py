@@ -67,6 +67,16 @@ async def test_a_follower_acknowledges_entries_before_it_applies_earlier_ones():
     assert replica.machine.index == last + 1
 
 
+async def test_a_follower_applies_a_commit_before_it_acknowledges_the_notice():
+    """Clients wait for the commit, while nothing waits for that acknowledgement."""
+    replica = Replicas(3).by_id[2]
+    member = Turning(replica)
+    for count in (1, 0, 0):
+        raw_of(replica).step(_entries(replica, count))
+        member.turns._run()
+    assert member.happened == ["write 1", "MSG_APP_RESP", "apply", "MSG_APP_RESP", "MSG_APP_RESP"]
+
+
 async def test_small_batches_are_written_inline():
     """A few entries are written inline; many go to another thread, so that the next requests are
     accepted meanwhile."""
