@@ -182,6 +182,8 @@ class StateStore:
         """
         await asyncio.to_thread(upgrade, path)
         await asyncio.to_thread(make_shrinkable, Path(path))
+        # Compiling this statement would otherwise delay requests at the first large write.
+        insert_sql(schema.versions, replaces=True, rows=ROWS_PER_INSERT)
         return await cls._open(Path(path), open_engine(Path(path)))
 
     @classmethod

@@ -40,7 +40,7 @@ def propose_batch(
     client = caller.client
     actor = caller.actor
     first_id = max(connection.first_id, 1)
-    if is_visitor(node, caller):
+    if actor and is_visitor(node, caller):
         return None
     if not client or (not actor and node.machine.auth.enabled) or not node.open_batch():
         return None

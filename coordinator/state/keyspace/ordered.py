@@ -146,7 +146,9 @@ class OrderedKeys:
             part.append(key)
             lasts[number] = key
         else:
-            self._replace(0, 0, [key])
+            parts.append([key])
+            lasts.append(key)
+            self._sizes.append(1)
             return
         self._sizes[number] += 1
         if len(part) >= 2 * PART_KEYS:

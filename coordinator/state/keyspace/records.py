@@ -117,6 +117,7 @@ class LeaseRecord(Struct, array_like=True, gc=False):
 
 
 _encode = msgspec.msgpack.Encoder().encode
+_new_hasher = blake2b(digest_size=8).copy
 _number = Layout("<Q").unpack
 
 
@@ -126,7 +127,9 @@ def row_digest(record: KeyValue) -> int:
     It hashes the record's MessagePack form, so that form is frozen: a test pins the digest of a
     known row.
     """
-    digest: tuple[int] = _number(blake2b(_encode(record), digest_size=8).digest())
+    hasher = _new_hasher()
+    hasher.update(_encode(record))
+    digest: tuple[int] = _number(hasher.digest())
     return digest[0]
 
 

@@ -173,6 +173,16 @@ class Grant(Held, WarnsIfUnused):
     _release_request: Callable[[str, str, int, str, int], ChangeRequest[Any]]
     _cancel_request: Callable[[str, str, str], ChangeRequest[Any]]
     _ticket_request: Callable[[str, str, str, bool], RepeatableRequest[TicketState]]
+
+    # Most grants never change these. CPython is slower with objects of 30 or more attributes.
+    _owner_prefix = ""
+    """Prefix of the generated owner name; the task's name if empty."""
+    _leave_request: LeaveRequest | None = None
+    _health: HealthCheck | None = None
+    """The health check that the holder must keep passing."""
+    _follow_timer: asyncio.TimerHandle | None = None
+    _caller: object = None
+    """The task or `ThreadCaller` whose ``with`` holds it."""
     _time_limit: float | None = None
     _is_in_block = False
     """Whether a ``with`` has acquired it and has not ended; a loss does not end it."""
@@ -192,8 +202,6 @@ class Grant(Held, WarnsIfUnused):
         self._timeout = timeout
         self._session_or_ttl = session_or_ttl(session, ttl)
         self._given_owner = owner
-        self._owner_prefix = ""
-        """Prefix of the generated owner name; the task's name if empty."""
         self._serial = next(_serial)
 
         self._state = FREE
@@ -205,19 +213,12 @@ class Grant(Held, WarnsIfUnused):
         """The caller's own grant of the same name, which keeps this one from succeeding."""
         self._is_token_in_doubt = False
         """Whether the cluster may have issued a new token in an answer that was lost."""
-        self._leave_request: LeaveRequest | None = None
-        self._health: HealthCheck | None = None
-        """The health check that the holder must keep passing."""
 
         # The place in the queue, and the stream that reports its changes.
         self._ticket = ""
         self._position = 0
         self._outcome: asyncio.Future[TicketState] | None = None
         self._stream: TicketStream | None = None
-        self._follow_timer: asyncio.TimerHandle | None = None
-
-        # The `async with` or `with` that holds it: a task, or a `ThreadCaller`.
-        self._caller: object = None
 
     # ------------------------------------------------------------- public attributes
 
@@ -590,7 +591,7 @@ class Grant(Held, WarnsIfUnused):
     async def _release(self, *, wait: bool = True) -> bool:
         """Release the grant; return False if a confirmation was awaited and did not come."""
         self._creation_site = None
-        if not self._is_in_block:
+        if self._limited_holder is not None and not self._is_in_block:
             self._limited_holder = None
         if self._countdown is not None:
             self._countdown.expire_if_due()

@@ -40,7 +40,7 @@ async def send_release(
     """
     try:
         link = link.here()
-        answer: asyncio.Future[Any] = link.create_future()
+        answer: asyncio.Future[Any] = link.own_loop.create_future()
         link.measure(request, answer)
         link.send_if_open(request, _Release(link, request, is_wanted, answer), LEAVE_SECONDS)
         await answer
