@@ -85,6 +85,16 @@ class Node:
         traffic: Counts failed requests, and times a sample of the writes.
     """
 
+    # Without slots, CPython is slow to access an object that has 30 or more attributes.
+    __slots__ = (
+        "__dict__", "__weakref__", "_awaiting_sweep", "_booted", "_disk_stall", "_domains",
+        "_engine", "_environment", "_freshness", "_housekeeping", "_loop", "_persistence",
+        "_publishing", "_started_ms", "_watch_catchup", "catch_up", "cluster", "cluster_id",
+        "config", "connected_clients", "containment", "failure", "hub", "keyspace", "machine",
+        "member_id", "name", "on_changes", "on_machine", "on_refusal", "on_tick", "refusal",
+        "renewals", "replica", "shares", "stopped", "traffic", "turns",
+    )  # fmt: skip
+
     def __init__(
         self,
         config: Config,

@@ -88,6 +88,18 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         named: Its codec if it uses the named subprotocol; None otherwise.
     """
 
+    # Without slots, CPython is slow to access an object that has 30 or more attributes.
+    __slots__ = (
+        "_accounts", "_address", "_awaits_greeting", "_backlog", "_buffer", "_control_frames",
+        "_core", "_decode", "_decoded", "_deferred", "_first_byte", "_fragments",
+        "_has_partial_message", "_has_undecoded", "_is_closing", "_is_greeted", "_is_held",
+        "_is_open", "_is_paused", "_items", "_large", "_loop", "_message_max", "_pieces", "_plain",
+        "_queued_bytes", "_receipt_at", "_sent_members_version", "_serving", "_silence_s",
+        "_stalled_bytes", "_stalled_s", "_table", "_timer", "_waits_for_share", "_waits_to_decode",
+        "_was_idle", "caller", "greeting", "in_flight", "is_full", "named", "parts", "quota_use",
+        "slot", "tls", "transport",
+    )  # fmt: skip
+
     transport: asyncio.Transport
     slot: ConnectionSlot
     encodes_answers = True

@@ -98,6 +98,18 @@ class Machine:
         keyspace: The keyspace as loaded; a new one by default.
     """
 
+    # Without slots, CPython is slow to access an object that has 30 or more attributes.
+    __slots__ = (
+        "__dict__", "__weakref__", "alarms", "applies", "audit_log", "auth", "batched",
+        "batched_tags", "changes", "clock_jump", "clock_ms", "codec", "conf_state", "consuming",
+        "contention", "differs_from", "domain_of", "domains", "effects", "essential", "exempt",
+        "format", "has_shared_log", "hash_chain", "hooks", "index", "inherited_bytes",
+        "is_just_restored", "keyspace", "lead_ends", "lease_listener", "leases_expired",
+        "may_add_nothing", "members", "members_version", "on_fault", "on_revision_jump",
+        "operations", "plain", "quota_bytes", "removed", "removing", "requests", "restore_revision",
+        "rules", "settings", "since", "stamp_ms", "term", "timeline", "timers", "usage",
+    )  # fmt: skip
+
     def __init__(self, domains: Sequence[Domain], keyspace: Keyspace | None = None) -> None:
         domains = (*domains, NAMESPACES)
         self.domains = {domain.name: domain for domain in domains}

@@ -70,6 +70,15 @@ class ClusterConnection(LoopBound):
         waits_for_cluster: Whether `start` waits for the cluster.
     """
 
+    # Without slots, CPython is slow to access an object that has 30 or more attributes.
+    __slots__ = (
+        "_authentication", "_awaits_heartbeat", "_connect_timeout", "_demand", "_flushing",
+        "_is_moving", "_leader_search", "_members_version", "_outage", "_ready",
+        "_request_bytes_max", "_rotation", "_socket", "_task", "_ticker", "closed", "connector",
+        "conversation", "credentials", "heartbeat", "hello", "policy", "renewals", "reporter",
+        "standby", "tls_contexts", "waits_for_cluster",
+    )  # fmt: skip
+
     def __init__(
         self,
         endpoints: Sequence[Endpoint],

@@ -97,6 +97,15 @@ class Conversation:
         reauth: Calls that wait for the client to authenticate again.
     """
 
+    # Without slots, CPython is slow to access an object that has 30 or more attributes.
+    __slots__ = (
+        "__dict__", "__weakref__", "_batch_limit", "_blocked", "_calls", "_delayed", "_first_id",
+        "_idle_streams", "_next_id", "_parts", "_policy", "_random", "_streams", "_taken_from",
+        "_to_resend", "_unhindered_since", "_window", "_window_granted", "announced_endpoints",
+        "client", "cluster", "give_up", "greeted", "header", "is_batch_limited", "is_forgotten",
+        "is_registered", "last_error", "no_leader", "queue", "reauth", "revision", "window_max",
+    )  # fmt: skip
+
     greeted: bool
     is_registered: bool
     is_forgotten: bool

@@ -200,7 +200,7 @@ async def test_hanging_instances_do_not_block_other_probes(
             now[0] -= 1
         return ""
 
-    monkeypatch.setitem(vars(member.node), "on_tick", [Prober(member.node, ask).tick])
+    monkeypatch.setattr(member.node, "on_tick", [Prober(member.node, ask).tick])
     for port in asked:
         await client.services.register(
             "many", address="127.0.0.1", port=port, probe=Tcp(every=1, failures=1)
