@@ -239,7 +239,7 @@ def main() -> int:
         print(
             f"Members of {release} have format {FORMAT}, and do not know the domain: raise FORMAT"
         )
-        print("and use it, as docs/changing-commands.md says.")
+        print("and use it, as docs/contributing/changing-commands.md says.")
     print("What comes next is in CONTRIBUTING.md, A domain.")
     return 0
 

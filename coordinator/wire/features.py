@@ -1,7 +1,7 @@
 """Every behavior that depends on the cluster format, and the first format that has it.
 
-Code compares a format only with these names, as docs/changing-commands.md explains. A released
-value never changes. New commands and fields declare their format where they are defined.
+Code compares a format only with these names, as docs/contributing/changing-commands.md explains.
+A released value never changes. New commands and fields declare their format where they are defined.
 """
 
 # The state machine and the members.

@@ -44,4 +44,6 @@ def test_nothing_new_has_the_format_of_a_release(tmp_path: Path) -> None:
         for field in {*kind.__struct_fields__} - {*released[tag]}:
             if declared.get(field, 0) not in (OVERLOOKED, *range(newest + 1, 100)):
                 too_early.append(f"{tag}: {field}")
-    assert too_early == [], f"these need a later format than {newest}: docs/changing-commands.md"
+    assert too_early == [], (
+        f"these need a later format than {newest}: docs/contributing/changing-commands.md"
+    )

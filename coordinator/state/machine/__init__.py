@@ -21,5 +21,5 @@ the leader answers it once a quorum has confirmed, after the request arrived, th
 (`coordinator.wire.command.MemberPublish`). The lowest of these is the cluster's format
 (`formats.raised`), from the same entry on at every member. Commands choose their behaviour by it
 (``txn.format``), and `formats.refusal` rejects a command that some member does not know. The rules
-for changing a command are in ``docs/changing-commands.md``.
+for changing a command are in ``docs/contributing/changing-commands.md``.
 """
