@@ -184,7 +184,8 @@ class _Acquirable(Grant):
         Args:
             wait: Whether to wait for the cluster's confirmation. If False, the request is sent
                 ahead of this client's next changes, and retried until it succeeds or the session
-                ends. An object with an explicit ``owner`` always waits.
+                ends. Reads may briefly show it as still held. An object with an explicit ``owner``
+                always waits.
 
         Raises:
             LockLost: It had already been lost. With ``wait=False``, only if the client knows that.
@@ -367,6 +368,9 @@ class LockSet(Lock):
 
     ``held["a"]`` is the guard of a single lock, with its ``token``.
 
+    A hand-over of one of the locks asks the holder to release all of them. A waiting set can be the
+    successor only if it is first in the queue of each of its locks.
+
     Attributes:
         names: The names of the locks.
     """
@@ -404,6 +408,9 @@ class ReentrantLock(Lock):
 
     The cluster sees one owner and one grant, that of the outermost object. The grant is released
     once there have been as many releases as acquisitions.
+
+    The time limit of a nested object applies to its own block, in addition to the outer limit, and
+    `Lock.extend` restarts both.
     """
 
     def __init__(self, *args: Any) -> None:

@@ -2,6 +2,8 @@
 
 Neither depends on the caller or on freshness. Each request is still authorized, and waits for its
 read index, before `coordinator.api.listing` looks an answer up.
+
+A list is not cached if it exceeds 8 MiB or 10,000 instances (2,000 if the request sets ``limit``).
 """
 
 from __future__ import annotations

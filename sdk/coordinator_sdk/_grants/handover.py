@@ -70,6 +70,9 @@ class HandsOver(Grants[InfoT]):
         over. A holder that has not left after ``within`` seconds loses it. Calling this again
         restarts that time.
 
+        The successor's own timeout starts again when it moves to the front of the queue. A
+        successor that uses the TypeScript client still gives up at its original deadline.
+
         Example::
 
             await client.elections.hand_over("scheduler", to="host-7", reason="deploy")
