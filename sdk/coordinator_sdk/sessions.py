@@ -418,7 +418,11 @@ class Sessions:
         return await self._borrow(ttl) if is_retired else session
 
     def _retire_idle(self) -> None:
-        """Stop sharing the oldest unused sessions, and close them."""
+        """Stop sharing the oldest unused sessions, and close them.
+
+        A session is in use if it holds anything, or if the program has accessed it, for example
+        through ``lock.session``.
+        """
         idle = [(ttl, session) for ttl, session in self._shared.items() if session._is_idle]
         for ttl, session in idle[:-IDLE_SESSIONS_MAX]:
             del self._shared[ttl]

@@ -1,6 +1,9 @@
 """Transports for httpx that call services by name: ``http://orders/`` goes to an instance.
 
 Created by `Services.transport`. Requests to other URLs are sent unchanged.
+
+If connecting to the instances timed out, the `NoInstance` error is an ``httpx.ConnectTimeout`` too.
+A newly forked worker waits 1 s for the cluster, and then uses its parent's copy of the instances.
 """
 
 from __future__ import annotations

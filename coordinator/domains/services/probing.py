@@ -1,7 +1,10 @@
 """The leader's duty for services: it probes the instances that have a probe.
 
 The leader does it because only it can propose the results, and because it is replaced within
-seconds if it fails. Only changes of status reach the log.
+seconds if it fails. Only changes of status reach the log, so no status changes without a leader.
+
+The reason for a failure includes the start of the response, up to `REASON_CHARACTERS`, unless the
+response is HTML or the probe has headers.
 """
 
 from __future__ import annotations

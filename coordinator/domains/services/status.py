@@ -92,7 +92,12 @@ def stored_sources(txn: DomainTxn, names: Names, instance: StoredInstance | None
 def registered_sources(
     txn: DomainTxn, command: ServiceRegister, earlier: StoredInstance | None
 ) -> StoredSources:
-    """Return the sources of an instance after a registration, which may replace ``earlier``."""
+    """Return the sources of an instance after a registration, which may replace ``earlier``.
+
+    A drain lasts while the same server runs. Without incarnations, which the SDK finds only on
+    Linux, a new process counts as a worker of that server if the instance is still registered.
+    A permanent instance keeps its last probe result if its address and probe are unchanged.
+    """
     before = stored_sources(txn, (command.namespace, command.service, command.instance), earlier)
     sources = StoredSources(command.status, incarnation=command.incarnation)
     if command.report is not None:
@@ -133,7 +138,12 @@ def apply_report(sources: StatusSources, report: StatusReport) -> None:
 
 
 def apply_status(sources: StatusSources, command: ServiceSetStatus) -> None:
-    """Record a status in the source that has set it."""
+    """Record a status in the source that has set it.
+
+    An operator's ``passing`` clears the operator's status. If that was unset or ``warning``, an
+    operator's ``passing`` or ``warning`` also clears the host's drain or, if there is none, the
+    status of the process.
+    """
     stated = ("", "") if command.status == PASSING else (command.status, command.reason)
     if command.session and command.report is not None:
         apply_report(sources, command.report)

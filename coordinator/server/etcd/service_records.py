@@ -2,7 +2,11 @@
 
 This lets a name server that reads its zones from etcd, such as CoreDNS, use a member. The keys are
 derived from the instances whenever they are read or watched. They are not stored, so they can't be
-stale, and they can't be written.
+stale, and they can't be written or used in transactions. The SDK and `coordctl` do not see them.
+Ordinary keys under the same prefix are served with them, and `coordctl del` removes those.
+
+A watch that starts exactly at the compacted revision may miss that revision's deletions of ``_tag``
+keys.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 Instances that lose their link to the cluster may still answer their callers. A watch does not say
 why an instance left, so the picker reads the service's history once no serving instance remains.
+
+An instance that deregistered, closed its session, drained, failed its check or was removed is never
+kept, nor is one whose history is compacted. Any registered instance with the wanted version and
+tags ends the fallback, whatever its status. Because addresses are reused, an expired instance is
+dropped at its first connection failure.
 """
 
 from __future__ import annotations
