@@ -8,6 +8,9 @@
 * What ends with a session is not refused for the quota. Each user has a *share* for it instead.
 
 `coordinator.state.machine.bounds` enforces the reserve and the shares for all commands.
+
+A deletion or release is refused only if its ``reason`` would take more space than it frees. While
+the reserve is used up, a schedule keeps one unfinished run and skips further runs.
 """
 
 from __future__ import annotations

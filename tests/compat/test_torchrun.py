@@ -1,4 +1,7 @@
-"""PyTorch's elastic launcher, whose agents rendezvous through a member."""
+"""PyTorch's elastic launcher, whose agents rendezvous through a member.
+
+Run ``make compat-clients TORCH=2.13.0``, and then ``make compat ARGS="-k torchrun"``.
+"""
 
 from __future__ import annotations
 

@@ -99,7 +99,11 @@ class Limits:
 
 
 def limits_of(config: Config) -> Limits:
-    """Build the limits from the configuration and the open-file limit of the process."""
+    """Build the limits from the configuration and the open-file limit of the process.
+
+    TLS handshakes may use 1/16 of the file descriptors, up to 1,024. Connections that are being
+    rejected may use 1/32, up to 256.
+    """
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if files == resource.RLIM_INFINITY:
         files = 1 << 20

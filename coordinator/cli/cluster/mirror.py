@@ -1,4 +1,8 @@
-"""The ``make-mirror`` command: copy keys to another cluster, and keep the copy up to date."""
+"""The ``make-mirror`` command: copy keys to another cluster, and keep the copy up to date.
+
+If changes are compacted before they are copied, all keys are synchronized again, including
+deletions.
+"""
 
 from __future__ import annotations
 

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from .records import Events
 
 TAIL_BYTES_MAX: Final = 32 << 20
+"""Bounds an estimate. A full tail can occupy about 50 MiB."""
 EVENT_OVERHEAD_BYTES: Final = 256
 """Approximate memory of an event beside its keys and values. Only bounds memory; not replicated."""
 

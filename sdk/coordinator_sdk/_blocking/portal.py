@@ -1,4 +1,8 @@
-"""Connect ordinary threads to an asynchronous client; handles forks and interpreter exit."""
+"""Connect ordinary threads to an asynchronous client; handles forks and interpreter exit.
+
+Locks can be released in ``atexit`` handlers and ``__del__`` methods until the interpreter begins to
+shut down. A client that is garbage collected while open emits a `ResourceWarning`.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A *proof* is the request that presents the credential. On a new connection it shares the first frame
 with the greeting, so that it costs no round trip; nothing else is sent until both are answered.
+
+A failed renewal is retried until the token expires. Calls that are rejected during a renewal wait
+for the new token.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ A fleet's TLS handshakes do not fit into one TTL. So a client that has run for a
 Each client ranks its endpoints at random, starts with the best, and keeps the standby at the best
 one that it is not using. If that ranks above the current endpoint, the client moves there, so a
 restarted member gets its clients back. docs/adr/0030 has the reasons.
+
+A client does not move while it listens for signals or serves requests, because those are not
+stored. If calls stay in flight, it tries again a minute later. Returning through a load balancer
+can take a few minutes, because the balancer may choose the current member.
 """
 
 from __future__ import annotations

@@ -202,6 +202,8 @@ class Broker(AsyncBroker):
         """Create the consumer group if necessary, and make it hold the tasks.
 
         This is repeated now and then, because the group can be removed, or lost in a restore.
+        The warning is harmless in a worker without ``topic:publish`` that starts before the first
+        sender. If the group also consumes other topics, ``topic:operate`` is required.
 
         Raises:
             Exhausted: Too many groups of the namespace hold retention.
