@@ -1,4 +1,9 @@
-"""Parses and validates a PostgreSQL connection URL in libpq's syntax, or in SQLAlchemy's."""
+"""Parses and validates a PostgreSQL connection URL in libpq's syntax, or in SQLAlchemy's.
+
+In SQLAlchemy's URLs and in ``options``, ``+`` means a space; elsewhere it is literal. The
+parameters ``host``, ``port``, ``user``, ``password`` and ``dbname`` override the rest of the URL.
+Parameters that only configure a client's connection pool are ignored.
+"""
 
 from __future__ import annotations
 

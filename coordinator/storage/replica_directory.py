@@ -9,6 +9,9 @@ Layout:
     tls/            self-generated certificates
 
 Anything that is missing or damaged here is restored from the shared log.
+
+A replica that starts with a copy of another replica's directory exits, and gets a new id at its
+next start.
 """
 
 import os

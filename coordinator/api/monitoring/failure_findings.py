@@ -1,4 +1,8 @@
-"""Report the exceptions that a member has contained as findings."""
+"""Report the exceptions that a member has contained as findings.
+
+A failed command, session expiry, timer or delayed message is rolled back. A schedule, rate limit or
+probe that fails is skipped and retried later, and a metric omits a record that it cannot count.
+"""
 
 from __future__ import annotations
 

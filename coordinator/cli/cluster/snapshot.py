@@ -1,4 +1,8 @@
-"""The ``snapshot`` commands: save a backup, check it, and restore a data directory from it."""
+"""The ``snapshot`` commands: save a backup, check it, and restore a data directory from it.
+
+From a directory of backups, ``restore`` selects the one that covers ``--to``, or else the newest.
+If the choice is ambiguous, it lists the candidates and asks for a file.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A client for etcd that fails over between its members."""
+"""A client for etcd that fails over between its members.
+
+It leaves an endpoint that fails, is a learner or does not respond. The certificate and key are
+reloaded for each connection. Rejected credentials are fatal at startup, and an outage afterwards.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A silent attempt may be slow, or may be lost in a proxy. So it continues while newer attempts begin
 beside it, and the first session wins.
+
+``connect_timeout`` limits each attempt, by default to 24 s. A replica moves to a read-only host
+only if all others answer as standbys.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""A shared log in the tables of a PostgreSQL."""
+"""A shared log in the tables of a PostgreSQL.
+
+With synchronous standbys, a change becomes visible only after it has reached the standby. For that,
+a replica commits an empty transaction whenever it reads new batches. Other programs' long
+transactions and dumps only delay vacuuming.
+
+A new timeline causes a revision jump, which raises the revision even if a wrong clock has pushed it
+ahead of the time. Loading a dump or a file system snapshot starts no timeline, and so causes no
+jump.
+"""
 
 from __future__ import annotations
 

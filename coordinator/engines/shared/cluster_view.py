@@ -1,4 +1,8 @@
-"""The cluster view of a replica whose log another system keeps: etcd or PostgreSQL."""
+"""The cluster view of a replica whose log another system keeps: etcd or PostgreSQL.
+
+A silent replica is no longer listed, and rejoins when it returns. A replica on a copy of the
+database never advertises the original's replicas.
+"""
 
 from __future__ import annotations
 
