@@ -142,6 +142,11 @@ def prose(text: str) -> str:
     return re.split(r"\n\s*(?:Attributes|Args):\n", text.strip())[0].strip()
 
 
+def summary(docstring: str | None) -> str:
+    """Return the first paragraph of a docstring as one line of Markdown."""
+    return " ".join((docstring or "").partition("\n\n")[0].split()).replace("``", "`")
+
+
 def cell(text: str | None) -> str:
     """Fit a text into a cell of a table."""
     return " ".join((text or "").split()).replace("|", "\\|")
