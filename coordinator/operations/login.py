@@ -103,7 +103,8 @@ async def _renew(request: Request) -> Response:
     """Replace the dashboard's cookie with one that expires later.
 
     An open page calls this before the cookie expires. Twelve hours after the login, the password is
-    required again.
+    required again. Renewal needs a leader. The old cookie stays valid until it expires or the user
+    logs out.
     """
     authenticator: Authenticator = request.app.state.serving.authenticator
     headers = request.scope["headers"]

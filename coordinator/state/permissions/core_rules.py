@@ -4,6 +4,7 @@ Keys follow etcd. A transaction needs the rights for all its compares and for th
 branches. Asking for previous values needs the right to read them. Attaching a key to a lease, or
 revoking the lease, needs the right to write all keys attached to it. Unlike in etcd, a lease
 belongs to the user who granted it, and others reach it only through keys that they share.
+Only its owner and ``root`` can list a lease without keys.
 """
 
 from __future__ import annotations

@@ -25,6 +25,7 @@ LETTERS_CHECKED_MAX: Final = 1000
 """Most dead letters that one search checks.
 
 A request that finds none can be repeated at will, and every member applies it, so it must be cheap.
+The SDK and ``coordctl`` always name the letters by their ids, and need no search.
 """
 PERIODS_MAX: Final = 10
 """Most periods among which those are divided; each still has enough for a full request."""

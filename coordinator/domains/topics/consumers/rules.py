@@ -3,6 +3,13 @@
 A group is authorized by its patterns, and each message by its own topic: a group keeps the messages
 of a pattern that it has lost. A user with no right to any of its patterns is answered as if the
 group did not exist, except that its name is taken: all subscribers of a namespace share the names.
+A consumer can tell that its group has other patterns than its own.
+
+In a group with ``hold``, turning that off or replacing the patterns takes ``topic:subscribe`` on
+the dormant patterns too. Dead letters prevent a rewind even if its sender may not read them.
+
+A group's full history takes ``topic:subscribe`` on the whole namespace. For other users it starts
+when the group was created, or last dropped a pattern that they may not read.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The roles that a team gets. Pure.
 
 The actions are listed, not derived from all known ones: members of two releases must create the
-same roles, so a change here needs a new format.
+same roles, so a change here needs a new format. The read-only role lacks ``topic:subscribe``,
+which would also let it change consumer groups.
 """
 
 from __future__ import annotations
