@@ -76,8 +76,12 @@ def test_no_example_is_left_over() -> None:
 def test_the_reference_names_every_command() -> None:
     """The reference has each command as a command line, or as a row of the page on coordctl."""
     text = (ROOT / "docs/reference/coordctl.md").read_text(encoding="utf-8")
-    first_cells = re.findall(r"^\| (.*?) \|", text, re.MULTILINE)
-    rows = [f"coordctl {code}" for cell in first_cells for code in re.findall(r"`(.+?)`", cell)]
+    rows = [
+        f"coordctl {command} {subcommand}"
+        for first, second in re.findall(r"^\|(.*?)\|(.*?)\|", text, re.MULTILINE)
+        for command in re.findall(r"`(.+?)`", first)
+        for subcommand in ("", *re.findall(r"`(.+?)`", second))
+    ]
     pages = [page.read_text(encoding="utf-8") for page in (ROOT / "docs/reference").glob("*.md")]
     lines = "\n".join([*pages, *rows])
     missing = [

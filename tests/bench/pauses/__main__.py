@@ -1,7 +1,7 @@
 """``python -m tests.bench.pauses [--check] [groups...]``: measure the pauses at the limits.
 
 Each group of loads runs on a new member. A run at full size replaces the rows of its groups in
-docs/reference/settings.md, which also explains the method.
+docs/reference/settings.md. tests/bench/README.md explains the method.
 """
 
 from __future__ import annotations
