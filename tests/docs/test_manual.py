@@ -60,7 +60,8 @@ def test_the_navigation_keeps_the_groups_of_the_contents() -> None:
     sections = ChainMap(*navigation([], {"Server": [Path("generated.md")]}))
     groups = ChainMap(*sections["Reference"])
     core = ("services", "locks", "elections", "topics")
-    assert groups["Core primitives"][:4] == [f"docs/reference/{name}.md" for name in core]
+    assert {f"docs/reference/{name}.md" for name in core} <= set(places(sections["User guide"]))
+    assert "docs/reference/sdk.md" in groups["Python SDK"]
     assert {"docs/reference/settings.md", "generated.md"} <= set(groups["Server"])
     assert "sdk/typescript/README.md" in groups["Interfaces"]
 
@@ -71,10 +72,10 @@ def test_the_site_assumes_no_checkout_and_no_address(tmp_path: Path) -> None:
     write_pages(tmp_path)
     home = (tmp_path / "index.md").read_text(encoding="utf-8")
     assert not re.search(r"make (run|test)|\.venv", home)
-    assert "](docs/reference/sdk/client.md)" in home
+    assert "](docs/reference/sdk.md)" in home
     for name in ("services", "locks", "elections", "topics"):
         page = (tmp_path / f"docs/reference/{name}.md").read_text(encoding="utf-8")
-        assert f"](sdk/{name}.md)" in page.partition("\n## ")[0]
+        assert f"](sdk.md#{name})" in page
 
 
 @pytest.mark.slow

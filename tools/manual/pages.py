@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 import shutil
 from pathlib import Path
@@ -22,8 +21,8 @@ HOME_START: Final = """\
 [Install the SDK](#install), save this program as `quickstart.py`, and run `python quickstart.py`.
 If your server is not at `http://127.0.0.1:2379`, set `COORDINATOR_ENDPOINTS` to its URL."""
 """Replaces the README's first steps: a reader of the site has a server, but maybe no checkout."""
-SERVED_AT: Final = "http://127.0.0.1:2379/manual/"
-"""Starts a link to a generated page, which has no file in the repository."""
+UNSEARCHED_HEAD: Final = "---\nsearch:\n  exclude: true\n---\n"
+"""Keeps the SDK's source out of the search, where it would duplicate the SDK's reference."""
 LANGUAGES: Final = {".py": "python", ".yaml": "yaml", ".json": "json", ".toml": "toml"}
 _FENCE: Final = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 PICTURES: Final = (".png", ".svg")
@@ -82,9 +81,6 @@ def _rewritten(text: str, source: Path) -> str:
     """Rewrite a page's links for the site, and its code blocks for the generator."""
 
     def change(match: re.Match[str]) -> str:
-        if match[0].startswith(SERVED_AT):
-            page = match[0].removeprefix(SERVED_AT).replace(".html", ".md")
-            return posixpath.relpath(page, source.parent.as_posix())
         target = target_of(match[0], source)
         if target is None or target.suffix in PICTURES:
             return match[0]
@@ -109,7 +105,8 @@ def shown(source: Path) -> str:
     path = ROOT / source
     files = sorted(path.rglob("*.*")) if path.is_dir() else [path]
     files = [file for file in files if file.is_file() and "__pycache__" not in file.parts]
-    lines = [f"# {source}\n"]
+    head = UNSEARCHED_HEAD if source.is_relative_to("sdk/coordinator_sdk") else ""
+    lines = [f"{head}# {source}\n"]
     for file in files:
         name = file.relative_to(path.parent if path.is_file() else path)
         text = file.read_text(encoding="utf-8")

@@ -53,6 +53,14 @@ def public_names() -> dict[str, tuple[str, str]]:
     return names
 
 
+def public_class(name: str) -> griffe.Class:
+    """Return the definition of a public class of the SDK."""
+    path, _ = public_names()[name]
+    kind = _package()[path.removeprefix(f"{PACKAGE}.")]
+    assert isinstance(kind, griffe.Class)
+    return kind
+
+
 def _public_modules(package: griffe.Module) -> Iterator[griffe.Module]:
     for _, module in sorted(package.modules.items()):
         if not module.is_alias and not re.search(r"\._|\.protocol|\.sync$", module.path):
