@@ -149,7 +149,8 @@ fix: $(DEV_STAMP) ## Apply automatic lint and format fixes, and regenerate deriv
 	@$(BIN)/ruff check --fix --exit-zero
 	@$(BIN)/ruff format
 	@$(BIN)/python -m tools.errors_page --write
-	@$(BIN)/python -m tools.permission_table
+	@$(BIN)/python -m tools.operations_page
+	@$(BIN)/python -m tools.sdk_page
 	@$(BIN)/python -m tools.metrics_page
 	@$(BIN)/python -m tools.grafana_dashboards
 	@$(BIN)/python -m tools.sync_types

@@ -50,14 +50,11 @@ GLOSSARY = """\
 
 """
 
-COMMANDS = """\
-## Widgets
+COMMANDS = "| `widget` | `ls`, `show`, `put`, `rm` | [Widgets](widgets.md) |\n"
 
-| Command | Description |
-| --- | --- |
-| `widget ls`, `widget show NAME` | List [widgets](widgets.md), or show one |
-| `widget put NAME TEXT`, `widget rm NAME` | Store or remove a widget |
-
+PERMISSIONS = """\
+| [Widgets](widgets.md) | Store and remove widgets | `widget:write` |
+| | Read and list widgets | `widget:read` |
 """
 
 EXAMPLES = """\
@@ -126,7 +123,8 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
         (r"\[schedules\]\(reference/schedules.md\)", ", [widgets](reference/widgets.md)"),
     ),
     "docs/glossary.md": ((r"^(?=## Services and topics)", GLOSSARY),),
-    "docs/reference/coordctl.md": ((r"^(?=## Elections)", COMMANDS),),
+    "docs/reference/coordctl.md": ((r"^(?=\| `session` )", COMMANDS),),
+    "docs/reference/permissions.md": ((r"^(?=\| \[Cluster bootstrap\])", PERMISSIONS),),
     "docs/howto/upgrade.md": (
         (rf"^\| {FORMAT} \| [^|]+ \| ", "[Widgets](../reference/widgets.md), "),
     ),
@@ -143,7 +141,8 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
 """For each file, pairs of a regular expression and the text to insert after its last match."""
 
 WRITERS = (
-    "tools.permission_table",
+    "tools.operations_page",
+    "tools.sdk_page",
     "tools.sync_types",
     "tools.typescript_types",
     "tools.without_await",

@@ -1,4 +1,4 @@
-"""Every command and query declares the permission it needs, and the reference page agrees."""
+"""Every command and query declares the permission it needs."""
 
 import re
 
@@ -10,7 +10,6 @@ from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.cluster import ClientRegister
 from tests.support.formats import new_machine
 from tests.support.open_operations import ANYBODY
-from tools.permission_table import PAGE, with_table
 
 
 def rules() -> dict[type, object]:
@@ -69,9 +68,3 @@ def test_the_actions_are_those_that_rules_name() -> None:
     """Every action is required by some rule, and rules name only known actions."""
     text = " ".join(rule.needs for rule in Machine(DOMAINS).rules.values())
     assert set(re.findall(r"`([a-z]+:[a-z-]+)`", text)) == set(auth.ACTIONS)
-
-
-def test_the_page_is_up_to_date() -> None:
-    """The reference has the table that the rules make: python -m tools.permission_table."""
-    page = PAGE.read_text(encoding="utf-8")
-    assert page == with_table(page)

@@ -79,7 +79,10 @@ class GroupJoin(NamedOwner, ChangeRequest[TicketState], tag="groups.join"):
 
 
 class GroupLeave(OwnGrant, ChangeRequest["GroupResult"], tag="groups.leave"):
-    """Leave a group; ``token`` is any token that this participant has had."""
+    """Leave a group; ``token`` is any token that this participant has had.
+
+    A participant in reserve has no token, and leaves with ``groups.remove`` instead.
+    """
 
 
 class GroupRemove(NamedTicket, ChangeRequest["GroupResult"], tag="groups.remove"):

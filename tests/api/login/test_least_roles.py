@@ -1,4 +1,4 @@
-"""Each feature works through the SDK with exactly the role that its reference page names.
+"""Each feature works through the SDK with exactly the role that the page on permissions names.
 
 A feature is a function that prepares as root, and then acts as a user who has only that role, on
 the namespace and names of the test.
@@ -24,8 +24,8 @@ from tests.support.users import PASSWORD, guarded
 
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
-REFERENCE = Path(__file__).parents[3] / "docs" / "reference"
-TABLE = re.compile(r"^\| Task \| Required .*\n((?:\|.*\n)+)", re.MULTILINE)
+PAGE = Path(__file__).parents[3] / "docs" / "reference" / "permissions.md"
+ROW = re.compile(r"^\| (?:\[.+\]\((.+)\.md\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
 NAME = "own"
 Feature = Callable[[Client, Client], Awaitable[None]]
 FEATURES: dict[tuple[str, str], Feature] = {}
@@ -33,18 +33,17 @@ _numbers = itertools.count()
 
 
 def feature(page: str, purpose: str) -> Callable[[Feature], Feature]:
-    """Register the function that runs one row of a page's table."""
+    """Register the function that runs one row of the table of tasks."""
     return lambda run: FEATURES.setdefault((page, purpose), run)
 
 
 def documented_roles() -> dict[tuple[str, str], list[str]]:
-    """Read the tables under the heading Permissions of all reference pages."""
-    return {
-        (page.stem, purpose.lower()): re.findall(r"`(.+?)`", needs)
-        for page in REFERENCE.glob("*.md")
-        for table in TABLE.findall(page.read_text())
-        for purpose, needs in re.findall(r"^\| (.+) \| (`.+) \|$", table, re.MULTILINE)
-    }
+    """Read the table of tasks, in which the first row of each feature links to its page."""
+    roles, page = {}, ""
+    for linked_page, purpose, needs in ROW.findall(PAGE.read_text()):
+        page = linked_page or page
+        roles[page, purpose.lower()] = re.findall(r"`(.+?)`", needs)
+    return roles
 
 
 async def history(user: Client, domain: str) -> None:
@@ -434,7 +433,7 @@ async def run_with(url: str, run: Feature, actions: list[str]) -> None:
 
 
 async def test_every_documented_role_has_a_feature() -> None:
-    """Pages and tests name the same rows, and every domain has a page with such a table."""
+    """The table and the tests name the same tasks, and every domain has some."""
     assert set(documented_roles()) == set(FEATURES)
     assert {page_name(api.domain.name) for api in apis()} <= {page for page, _ in FEATURES}
 

@@ -17,11 +17,10 @@ from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.requests import StreamRequest
 from tests.releases.released import FORMATS as RELEASED
 from tests.support.reference_pages import page_name
+from tools import operations_page
 from tools.errors_page import tree
 
-OPERATIONS = re.compile(
-    r"^\| ((?:`[a-z_]+\.[a-z_]+`(?:, )?)+) \| (`(?:GET|PUT|POST|DELETE) .+?) \|", re.MULTILINE
-)
+OPERATIONS = re.compile(r"^\| `([a-z_.]+)` \| `?(.+?)`? \|", re.MULTILINE)
 ERRORS = re.compile(r"^\| `([a-z_]+)` \| (\d{3}) \|", re.MULTILINE)
 FORMATS = re.compile(r"^\| (\d) \| (.+) \|$", re.MULTILINE)
 
@@ -33,14 +32,14 @@ def reference(repository: Path) -> str:
     return "\n".join(page.read_text(encoding="utf-8") for page in pages)
 
 
-def code(cell: str) -> list[str]:
-    """Give what stands as code in a cell; ``…/end`` replaces the end of the first one."""
-    texts: list[str] = re.findall(r"`([^`]+)`", cell)
-    return [text.replace("…", texts[0].rpartition("/")[0]) for text in texts]
+@pytest.mark.medium
+def test_the_page_of_operations_is_up_to_date() -> None:
+    """The page matches the declarations; `make fix` regenerates it."""
+    assert operations_page.PAGE.read_text(encoding="utf-8") == operations_page.page()
 
 
-def test_every_operation_has_its_route(reference: str) -> None:
-    """Each operation of a domain appears in a table, beside the route that serves it."""
+def test_every_operation_has_its_route() -> None:
+    """Each request appears in a table, and those of domains beside the route that serves them."""
     operations: dict[type[Any], Operation] = dict(sessions.operations(apis()))
     for api in apis():
         operations |= api.operations
@@ -49,13 +48,10 @@ def test_every_operation_has_its_route(reference: str) -> None:
         for kind, operation in operations.items()
         if operation.route is not None
     }
-    shown = {
-        name: route.replace(" /v1/", " /").partition("?")[0]
-        for names, routes in OPERATIONS.findall(reference)
-        for name, route in zip(code(names), code(routes), strict=True)
-    }
+    page = operations_page.PAGE.read_text(encoding="utf-8")
+    shown = {name: route.replace(" /v1/", " /") for name, route in OPERATIONS.findall(page)}
     assert {name: shown.get(name) for name in served} == served
-    assert shown.keys() - served.keys() == {"leases.keepalive"}
+    assert shown.keys() == {kind.__struct_config__.tag for kind in REQUESTS}
 
 
 def test_errors_have_their_status(reference: str) -> None:
