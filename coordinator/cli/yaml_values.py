@@ -1,4 +1,8 @@
-"""Read YAML without the conversions of YAML 1.1 that change what was typed."""
+"""Read YAML without the conversions of YAML 1.1 that change what was typed.
+
+Dates and values such as ``01234``, ``22:30``, ``1_000`` and ``0b11`` remain strings. Unquoted
+``yes``, ``no``, ``on`` and ``off`` become Booleans, with a warning.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Schedules: functions that exactly one process runs at each planned time."""
+"""Schedules: functions that exactly one process runs at each planned time.
+
+For ``overlap``, a run lasts two network round trips longer than its function.
+"""
 
 from __future__ import annotations
 

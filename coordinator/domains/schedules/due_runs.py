@@ -3,6 +3,9 @@
 It finds them by their ``due`` keys. A new leader, or one whose clock is set back, also checks the
 next planned time of every schedule: one that was planned by a clock that was ahead would not run
 until that wrong time is reached.
+
+A forward jump of the clock is treated as an outage. Once the clock is corrected, the affected runs
+still start on time.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Used only to validate a request, to show a run's UTC offset, and by the leader, which proposes the
 results. Never used in ``apply``: zone tables differ between members.
+
+An expression that follows elapsed time can miss a run if the clocks change by half an hour, or add
+one if they skip midnight.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Signals and request-reply of the synchronous client; see `coordinator_sdk.signals`."""
+"""Signals and request-reply of the synchronous client; see `coordinator_sdk.signals`.
+
+``sys.exit()`` in a request handler stops all workers. Unless the status is 0, ``handle`` then
+raises `SystemExit`.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Which task or thread has taken an item, for items that the program settles without a ``with``.
 
 Such an item gets a slot only when its worker stops, so that a read costs next to nothing.
+
+An item belongs to the task or thread that read it or, if that was a helper task or a thread pool,
+to the code that opened the worker. Closing does not wait for the items of its caller, a failed task
+or a finished thread. An item that the program no longer references is returned at once.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The handler is installed only while there are workers, and only from the main thread. It wraps the
 program's own handler, which runs after the drain. A handler of ``loop.add_signal_handler`` cannot
 be delayed, because the loop learns of the signal through a socket; it runs during the drain.
+
+Repeated signals are ignored during the drain. Workers do not restart afterward, but a program that
+continues can still run jobs, including those whose calls waited for the drain.
 """
 
 from __future__ import annotations

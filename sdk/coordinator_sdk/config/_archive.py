@@ -4,6 +4,9 @@ Each copy is a key in the range of the document, so the document's permissions c
 client deletes it together with the document. Earlier releases ignore these keys.
 
 Pure.
+
+A version that was written directly to the document's key is archived by the SDK's next change,
+unless it is compacted first. If several such versions do not all fit, the oldest are omitted.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ exists only when needed, holds the reason for the change and the trial version. 
 these two keys and the archive of recent versions.
 
 Pure.
+
+Writing directly to the document's key does not affect a trial. A reason that exceeds the quota is
+omitted. Listing documents requires permission to read the entire prefix.
 """
 
 from __future__ import annotations

@@ -264,6 +264,10 @@ class Consumer(WarnsIfUnused):
         logged, the message returns to the group, and the next one is handled. If a message has no
         writes attached, the next one starts without waiting for the acknowledgement.
 
+        Each worker keeps its context variables between messages. `SystemExit` from an asynchronous
+        function is a failed try, and ends the program. From a synchronous one it ends only that
+        call, which has failed unless the status is 0.
+
         Args:
             function: An asynchronous function that takes a `ReceivedMessage`.
             workers: Number of messages handled concurrently.

@@ -1,4 +1,7 @@
-"""Jobs: work that one of many processes does once, while the others wait for its outcome."""
+"""Jobs: work that one of many processes does once, while the others wait for its outcome.
+
+A run is also lost if its namespace is removed. Error text is truncated to 1,000 characters.
+"""
 
 from __future__ import annotations
 

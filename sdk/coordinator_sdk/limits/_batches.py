@@ -1,4 +1,8 @@
-"""The client side of a rate limit: fetches units in batches, and hands them to local tasks."""
+"""The client side of a rate limit: fetches units in batches, and hands them to local tasks.
+
+A call with a timeout of 0 sends its own request, and does not queue behind local tasks. If the
+cluster is unreachable, its ``retry_after`` is based on the refill rate alone.
+"""
 
 from __future__ import annotations
 

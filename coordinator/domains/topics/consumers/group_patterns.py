@@ -6,6 +6,8 @@ group, and two versions of a program can run side by side.
 While a group has several patterns, a timer checks which of them consumers still take from. An
 abandoned one becomes *dormant*: its messages wait for it, but no longer block others with the same
 ordering value. It is removed after a day, and its cursors stay.
+
+Ordering covers a pattern from the time that its first consumer joins.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 One record per namespace lists these groups. It is read only when messages are about to be deleted,
 so topics without such groups cost nothing more.
+
+A work queue keeps copies of its unsettled messages when later ones are removed from the topic. The
+copies count toward ``max_messages`` and the quota, and a rewind discards them.
 """
 
 from __future__ import annotations

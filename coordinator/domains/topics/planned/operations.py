@@ -1,4 +1,7 @@
-"""The API of planned messages, and of publishing several messages at once."""
+"""The API of planned messages, and of publishing several messages at once.
+
+The list shows the start of each payload only to users who may also read the topic.
+"""
 
 from __future__ import annotations
 

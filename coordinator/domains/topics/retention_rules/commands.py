@@ -1,4 +1,7 @@
-"""The commands that change retention rules, as the state machine applies them. Pure."""
+"""The commands that change retention rules, as the state machine applies them. Pure.
+
+Rules count as overhead of their namespace, and can be changed while a quota is exhausted.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ A request goes to one server of its topic, at this member or another. Which memb
 servers is not known beforehand: each is asked, and one that has none is remembered for a moment.
 The caller gets "not served" only when every other member has declined or is stopped. No request
 is sent to a second server unless the first one has returned it unread.
+
+A member counts as stopped once its host refuses connections. With a shared log, a replica also does
+after 30 s without access to the log. Requests whose callers have timed out are skipped.
 """
 
 from __future__ import annotations
