@@ -120,7 +120,7 @@ def test_a_program_follows_its_configuration(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The program starts with its defaults, and prints each change; its own type checks them."""
-    files_of(repository / "docs/howto/configure.md", tmp_path)
+    files_of(repository / "docs/reference/config.md", tmp_path)
     with Background(tmp_path, environment, "checkout.py") as program:
         program.until("50 without")
         put = ("-m", "coordinator.cli.coordctl", "config", "put", "checkout")
@@ -203,7 +203,7 @@ def test_the_program_about_keys_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The program about keys reads the past, compares before it writes, and watches."""
-    assert files_of(repository / "docs/reference/keys.md", tmp_path) == ["keys.py"]
+    assert files_of(repository / "docs/reference/keys.md", tmp_path) == ["keys.py", "follow.py"]
     assert run(tmp_path, environment, "keys.py").splitlines() == [
         "was b'red' is b'blue'",
         "changed: True",
@@ -397,7 +397,7 @@ def test_the_watch_resumes_where_it_stopped(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The watch resumes where it stopped, the last revision included."""
-    assert files_of(repository / "docs/howto/watch.md", tmp_path) == ["follow.py"]
+    assert "follow.py" in files_of(repository / "docs/reference/keys.md", tmp_path)
     printed = run(tmp_path, environment, "follow.py")
     assert re.findall(r"b'[\w/]*'", printed) == [
         *("b'config/colour'", "b'red'"),
