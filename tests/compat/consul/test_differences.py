@@ -1,4 +1,4 @@
-"""The agent answers as a real Consul does, except where its manual page says otherwise."""
+"""The agent answers as a real Consul does, except where this folder's README says otherwise."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.compat.consul.comparison import answers_of, differences
 from tests.compat.consul.script import SCRIPT
 from tests.compat.consul.servers import ROOT
 
-PAGE = ROOT / "docs" / "howto" / "agent.md"
+PAGE = ROOT / "tests/compat/consul/README.md"
 
 pytestmark = [pytest.mark.slow, pytest.mark.nightly, pytest.mark.process, pytest.mark.timeout(180)]
 

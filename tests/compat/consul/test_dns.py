@@ -113,4 +113,4 @@ def test_truncation_keeps_as_many_records(hosts: tuple[Host, Host], kind: str, o
 def test_the_manual_lists_each_difference(hosts: tuple[Host, Host], query: str) -> None:
     ours, theirs = (dig(host, query) for host in hosts)
     assert ours != theirs
-    assert f"\n| {DIFFERENT[query]} | " in (ROOT / "docs/howto/agent.md").read_text()
+    assert f"\n| {DIFFERENT[query]} | " in (ROOT / "tests/compat/consul/README.md").read_text()
