@@ -24,6 +24,19 @@ def blocks(page: Path) -> dict[str, str]:
     return dict(re.findall(r"^```\w+ ([\w.]+)\n(.*?)^```", text, re.DOTALL | re.MULTILINE))
 
 
+def tls_members(repository: Path) -> str:
+    """Return commands that start three members with the TLS guide's certificates and settings."""
+    ports = {"a": 14379, "b": 24379, "c": 34379}
+    members = ",".join(f"{name}=https://127.0.0.1:{port + 1}" for name, port in ports.items())
+    return blocks(repository / "docs/howto/tls.md")["tls.sh"] + "".join(
+        f".venv/bin/coordinator serve --config-file .data/tls.toml --initial-cluster {members}"
+        f" --name {name} --data-dir .data/tls-{name}"
+        f" --listen-client-urls https://127.0.0.1:{port}"
+        f" --listen-peer-urls https://127.0.0.1:{port + 1} &\n"
+        for name, port in ports.items()
+    )
+
+
 def is_taken(port: int) -> bool:
     """Tell whether something listens on a port of this machine."""
     with socket.socket() as probe:

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.net.tls.folder import CertificateFolder
-from tests.docs.blocks import blocks, is_taken, own_ports, started
+from tests.docs.blocks import blocks, is_taken, own_ports, started, tls_members
 from tests.support.ctl import Ctl
 from tests.support.disks import unmount
 from tests.support.waiting import block_until
@@ -58,8 +58,9 @@ def typed(page: Path, folder: Path, *names: str, before: str = "", after: str = 
 
 def _typed(page: Path, folder: Path, names: Sequence[str], before: str, after: str) -> str:
     texts = blocks(page)
+    start = blocks(page.with_name("cluster.md"))["static.sh"]
     script = "\n".join(
-        (before, texts["members.sh"], *(texts[f"{name}.sh"] for name in names), after)
+        (before, start, texts["prepare.sh"], *(texts[f"{name}.sh"] for name in names), after)
     )
     (folder / ".venv").mkdir()
     (folder / ".venv/bin").symlink_to(Path(sys.executable).parent)
@@ -139,7 +140,7 @@ def test_a_full_disk_alarm_clears_by_itself(page: Path, tmp_path: Path) -> None:
 
 def test_expired_certificates_are_renewed(page: Path, repository: Path, tmp_path: Path) -> None:
     """Expired certificates lock everybody out, and the page's command repairs that at once."""
-    block = blocks(repository / "docs/howto/tls.md")["tls.sh"]
+    block = tls_members(repository)
     ports = (14379, 24379, 34379)
     certs = tmp_path / ".data/certs"
     files = ("--cacert", "ca.pem"), ("--cert", "alice.pem"), ("--key", "alice-key.pem")

@@ -10,6 +10,7 @@ import pytest
 
 from coordinator_sdk import TLS, ConnectFailed, Password
 from coordinator_sdk.sync import Client
+from tests.docs.blocks import blocks
 from tests.drill.production.machines import Site
 from tests.support.waiting import block_until
 
@@ -38,6 +39,17 @@ class TestRecipes:
         keys = list((site.folder / site.hosts[0] / "etc").rglob("*-key.pem"))
         assert {key.name for key in keys} == {"server-key.pem", "peer-key.pem"}
         assert {key.stat().st_mode & 0o777 for key in keys} == {0o640}
+
+    def test_an_application_connects(self, site: Site, repository: Path) -> None:
+        files = blocks(repository / "docs/howto/production.md")
+        site.recipe("production", "user")
+        printed = site.shell(files["environment.sh"] + "python -", files["orders.py"])
+        assert "stock updated" in printed
+
+    def test_a_backup_is_saved_and_verified(self, site: Site) -> None:
+        site.shell("until coordctl snapshot last; do :; done")  # The first scheduled backup.
+        site.recipe("production", "backup")
+        assert (site.workstation / "backup.db").exists()
 
     def test_a_revoked_client_is_rejected_after_renewal(self, site: Site, tmp_path: Path) -> None:
         site.shell("coordctl certs client alice; coordctl user add alice --no-password")

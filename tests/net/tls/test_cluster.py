@@ -21,13 +21,13 @@ import pytest
 
 from coordinator_sdk import TLS, Client
 from coordinator_sdk.testing import free_port
-from tests.docs.blocks import blocks, is_taken, started
+from tests.docs.blocks import is_taken, started, tls_members
 from tests.support.waiting import poll
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(400)]
 
 PORTS = (14379, 24379, 34379)
-"""Those of the page. Each member has the next one for the others."""
+"""Those of `tls_members`. Each member has the next one for the others."""
 READY_SECONDS = 60
 RELOADED = re.compile(r'^coordinator_tls_reloads_total\{port="(\w+)"\} (\d+)$', re.MULTILINE)
 
@@ -100,7 +100,7 @@ def cluster(repository: Path, tmp_path: Path) -> Iterator[Cluster]:
         for printed, port in zip(PORTS, members.ports, strict=True)
         for step in (0, 1)
     }
-    page = blocks(repository / "docs/howto/tls.md")["tls.sh"]
+    page = tls_members(repository)
     block = re.sub("|".join(chosen), lambda found: chosen[found[0]], page)
     with started(block, tmp_path, members.ports):
         deadline = time.monotonic() + READY_SECONDS
