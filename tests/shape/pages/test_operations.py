@@ -54,10 +54,11 @@ def test_every_operation_has_its_route() -> None:
     assert shown.keys() == {kind.__struct_config__.tag for kind in REQUESTS}
 
 
-def test_errors_have_their_status(reference: str) -> None:
+def test_errors_have_their_status(reference: str, repository: Path) -> None:
     """Each error that a page lists exists, and has the status listed beside it."""
     statuses = {error.code: error.http_status for error, _ in tree()}
-    shown = {(name, int(status)) for name, status in ERRORS.findall(reference)}
+    pages = reference + (repository / "docs/protocol.md").read_text(encoding="utf-8")
+    shown = {(name, int(status)) for name, status in ERRORS.findall(pages)}
     assert len(shown) > 10
     assert shown <= statuses.items()
 
