@@ -65,8 +65,9 @@ def figures() -> dict[str, list[str]]:
     assert UNUSED_PART == 8
     sizes = requests.LARGE_RESULT_BYTES_MAX, requests.CLIENT_BYTES_MAX, requests.TABLE_BYTES_MAX
     return {
-        "at-most-once-retries": [*map(mib, sizes), f"{requests.RECORDS_MAX:,}"],
         "client-tracking": [
+            *map(mib, sizes),
+            f"{requests.RECORDS_MAX:,}",
             f"{requests.CLIENTS_MAX - requests.CLIENTS_MAX // 4:,}",
             f"{requests.CLIENTS_MAX // requests.SPARED_SHARE:,}",
         ],

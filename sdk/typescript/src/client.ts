@@ -34,6 +34,10 @@ export interface Client extends AsyncDisposable {
   /**
    * Abort the signals of locks and leaderships, and give their callbacks up to 5 s to settle. Then release everything
    * that the client holds, end its streams and disconnect. Node can then exit.
+   *
+   * While a callback settles, `held` is false, but the cluster keeps its lock and applies its guarded writes.
+   * Its request resolves if it returns in time. If it is late or throws the abort, its request rejects with
+   * `lock_lost` or `leadership_lost`.
    */
   close(): Promise<void>;
 }

@@ -63,6 +63,9 @@ export class Locks {
    * A callback can't be cancelled from outside: pass `lock.signal` to its work, and `guard: lock` to its writes.
    * Locks are not reentrant.
    *
+   * The release needs no permission. Like a cancellation or a deregistration, it is retried in the background after a
+   * temporary refusal, such as `no_space`.
+   *
    * @returns What the callback returns. Rejects with `lock_lost` if the lock was lost while the callback ran.
    */
   request<T>(name: string, callback: Callback<Lock, T>): Promise<T>;

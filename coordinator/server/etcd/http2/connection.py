@@ -4,6 +4,9 @@ All responses to one read leave in one write, as do all responses from one turn 
 Everything that a client can make us store or do is bounded: streams, headers, frames that carry no
 request, resets, bytes of partial messages, and unread bytes. Frames beyond the connection's share
 of the member wait in a backlog, which only renewals overtake.
+
+A flood of resets, pings or settings closes the connection with ``ENHANCE_YOUR_CALM``. At the limit
+on streams or watches, only the one that exceeds it is rejected.
 """
 
 from __future__ import annotations
