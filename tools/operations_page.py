@@ -96,7 +96,7 @@ def _rows() -> dict[str, list[tuple[str, ...]]]:
     routes, rules = _routes(), Machine(DOMAINS).rules
     kinds = {str(kind.__struct_config__.tag): kind for kind in REQUESTS}
     rows: dict[str, list[tuple[str, ...]]] = defaultdict(list)
-    for name, kind in kinds.items():
+    for name, kind in sorted(kinds.items()):
         family, needs = rows[name.partition(".")[0]], rules[kind].needs
         without_route = ("WebSocket only", summary(kind.__doc__).removesuffix("."))
         family.append((f"`{name}`", *routes.pop(operation_id(kind), without_route), needs))
