@@ -64,7 +64,7 @@ async def measure(part: str, scratch: Path, arguments: argparse.Namespace) -> di
 
 
 def main(argv: list[str]) -> int:
-    """Measure, print, and rewrite the pages."""
+    """Measure, print, and rewrite the pages in a complete run."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.fleet", description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"of {PARTS}; all by default")
     parser.add_argument("--check", action="store_true", help="exit 1 if a goal is missed")
@@ -92,7 +92,7 @@ def main(argv: list[str]) -> int:
         (RESULTS / f"fleet-{part}.json").write_text(json.dumps(result, indent=2) + "\n")
         for page, text in parts_of(part, result):
             print(text, flush=True)
-            if arguments.divide == 1:
+            if arguments.divide == 1 and set(parts) == set(PARTS):
                 page.write_text(replaced(page.read_text(), text))
         missed += missed_goals(part, result)
     for goal in missed:

@@ -20,14 +20,18 @@ GROWTH = 10
 Result = dict[str, Any]
 
 
-def _part(name: str, result: Result, *lines: str) -> str:
+def _conditions(result: Result) -> list[str]:
     machine = result["machine"]
-    facts = (
-        f"Measured on {result['taken_at'][:10]}, with servers and clients sharing "
-        f"{machine['cores']} cores of {machine['cpu']} ({machine['python']})."
+    text = (
+        f"All fleet figures on this page were measured on {result['taken_at'][:10]}, with servers "
+        f"and clients sharing {machine['cores']} cores of {machine['cpu']} ({machine['python']})."
     )
+    return ["", text]
+
+
+def _part(name: str, *lines: str) -> str:
     begin = f"<!-- {name}: written by `python -m tests.bench.fleet` -->"
-    return "\n".join([begin, "", *lines, "", facts, "", f"<!-- end of {name} -->"])
+    return "\n".join([begin, "", *lines, "", f"<!-- end of {name} -->"])
 
 
 def _line(*cells: str) -> str:
@@ -81,7 +85,7 @@ def sizing(result: Result) -> str:
     small, large = result["sizing"]
     processes = GROWTH * large["processes"]
     lines.append(_sizing_line(processes, *clusters_for(small, large, processes), "Extrapolated"))
-    return _part("sizing", result, *lines)
+    return _part("sizing", *lines, *_conditions(result))
 
 
 def delivery(result: Result) -> str:
@@ -93,7 +97,7 @@ def delivery(result: Result) -> str:
         f"member uses {result['memory_mb']:,.0f} MB. Sessions lost during the whole run: "
         f"{result['sessions_lost']:,}."
     )
-    return _part("fleet delivery", result, text)
+    return _part("fleet delivery", text, *_conditions(result))
 
 
 def consul(result: Result) -> str:
@@ -107,7 +111,7 @@ def consul(result: Result) -> str:
     lines = _table("Three servers", "Coordinator", f"Consul {result['version']}")
     for title, figure, unit in rows:
         lines.append(_line(title, *(number(result[s][figure]) + unit for s in ("ours", "peer"))))
-    return _part("fleet and Consul", result, *lines)
+    return _part("fleet and Consul", *lines)
 
 
 def _renewed(side: Result) -> str:
@@ -120,7 +124,6 @@ def etcd(result: Result) -> str:
     title = f"{result['clients']:,} clients, TTL {DEFAULT_TTL:g} s"
     return _part(
         "fleet and etcd",
-        result,
         *_table(title, "Coordinator", f"etcd {result['version']}"),
         _line("Sessions or leases lost before the kill", *(f"{s['lost_before']:,}" for s in sides)),
         _line("Lost after the leader is killed", *(f"{side['lost']:,}" for side in sides)),
@@ -145,7 +148,7 @@ def failure(result: Result) -> str:
         f"In the {AFTERMATH_SECONDS:g} s after the kill, each of the other members used "
         f"{ours['cores'] / 2:.0%} of a core on average."
     )
-    return _part("failure", result, text)
+    return _part("failure", text)
 
 
 def parts_of(name: str, result: Result) -> list[tuple[Path, str]]:
