@@ -1,6 +1,6 @@
 """``python -m tests.bench.fleet [PART...] [--check]``: measure fleets of thousands of clients.
 
-Each part writes bench-results/fleet-PART.json and, unless ``--divide`` is given, its figures in
+Each part writes bench-results/fleet-PART.json. A complete run also writes the figures in
 docs/howto/sizing.md and docs/performance.md.
 """
 
