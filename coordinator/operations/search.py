@@ -62,6 +62,7 @@ class Name(NamedTuple):
         part: The instance of a service, or the id of a session.
         about: Additional information, such as the holder.
         application: The application of a session, which decides who may see it.
+        holder_process: The application, host and process id of the holder.
     """
 
     rank: int
@@ -71,6 +72,7 @@ class Name(NamedTuple):
     part: str = ""
     about: str = ""
     application: str = ""
+    holder_process: str = ""
 
 
 class _Text:
@@ -141,7 +143,7 @@ async def _answer(
                 await node.turns.next()
                 if left <= 0 or connection.is_closed:
                     break
-    result = SearchResult([FoundName(*name[2:6]) for name in best], left > 0)
+    result = SearchResult([FoundName(*name[2:6], name.holder_process) for name in best], left > 0)
     connection.answer(id, node.revision, result)
 
 
@@ -233,7 +235,10 @@ def _records(store: Space, prefix: tuple[str, str, str], text: _Text, title: str
                     continue
                 rank = _ABOUT
             about = f"held by {holder.owner}" if holder else "not held now" if is_holder else ""
-            names.append(Name(rank, len(name), title, name, about=about))
+            process = ""
+            if holder and holder.application:
+                process = f"{holder.application}@{holder.host}/{holder.pid}"
+            names.append(Name(rank, len(name), title, name, about=about, holder_process=process))
         yield names, len(keys)
 
 

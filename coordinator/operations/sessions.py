@@ -32,6 +32,10 @@ from coordinator_sdk.protocol.sessions import (
 METADATA_BYTES_MAX: Final = 32_768
 KEYS_AT_ONCE: Final = 250
 """How many records of one session are processed in one step."""
+WAITING_KINDS: Final = frozenset(("waiter", "standby"))
+"""The kinds of records that show that a session waits for an object."""
+REQUEST_KINDS: Final = WAITING_KINDS | {"ticket", "owner", "set", "blocked"}
+"""The kinds of records that describe a request, which may not have been granted."""
 
 
 def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
@@ -111,14 +115,23 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
     infos = []
     for stored in chunk:
         record = records.decode(stored.value)
-        names: dict[tuple[str, str], None] = {}
+        namespaces: set[str] = set()
+        attached: dict[str, None] = {}
+        held: dict[str, None] = {}
+        awaited: dict[str, None] = {}
         keys = view.lease_keys(record.session)
         for start in range(0, len(keys), KEYS_AT_ONCE):
             if start:
                 yield []
             batch = keys[start : start + KEYS_AT_ONCE]
             view.records_read += len(batch)
-            names.update(dict.fromkeys(_held(titles, batch)))
+            for namespace, kind, name in _attached(titles, batch):
+                namespaces.add(namespace)
+                attached[name] = None
+                if kind in WAITING_KINDS:
+                    awaited[name] = None
+                elif kind not in REQUEST_KINDS:
+                    held[name] = None
         infos.append(
             SessionInfo(
                 session=record.session,
@@ -130,16 +143,18 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
                 actor=record.actor,
                 opened_ms=record.opened_ms,
                 metadata=record.metadata,
-                holds=list(dict.fromkeys(held for _, held in names)),
-                namespaces=sorted({namespace for namespace, _ in names}),
+                holds=list(attached),
+                namespaces=sorted(namespaces),
+                held=list(held),
+                awaited=list(awaited),
             )
         )
     yield infos
 
 
-def _held(titles: Titles, keys: Iterable[bytes]) -> Iterator[tuple[str, str]]:
-    """Yield the namespace and the ``domain/namespace/name`` of each record's object."""
+def _attached(titles: Titles, keys: Iterable[bytes]) -> Iterator[tuple[str, str, str]]:
+    """Yield each record's namespace and kind, and the ``domain/namespace/name`` of its object."""
     for key in keys:
         namespace, domain, kind, name, *_ = map(str, systemkey.unpack(key))
         if namespace and domain != records.DOMAIN:
-            yield namespace, f"{titles.get((domain, kind), domain)}/{namespace}/{name}"
+            yield namespace, kind, f"{titles.get((domain, kind), domain)}/{namespace}/{name}"

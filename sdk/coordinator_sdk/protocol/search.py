@@ -30,12 +30,14 @@ class FoundName(Struct, array_like=True):
         name: The name; for a session, its process.
         part: For a service, the instance; for a session or member, its id.
         about: Further details, such as the holder of a lock.
+        holder_process: The holder as ``application@host/pid``, if it has an application name.
     """
 
     kind: str
     name: str
     part: str = ""
     about: str = ""
+    holder_process: str = ""
 
 
 class SearchResult(Struct, array_like=True):

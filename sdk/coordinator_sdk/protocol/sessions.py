@@ -60,6 +60,12 @@ class SessionInfo(Struct, array_like=True):
     """The namespaces in ``holds``, which is ambiguous if a namespace or name contains a slash."""
     has_keys: bool | None = None
     """Whether keys that the caller may use are attached; None in a list or from an older member."""
+    held: list[str] | None = None
+    """The entries of ``holds`` that it has now, without requests that wait or have failed; None
+    from an older member."""
+    awaited: list[str] | None = None
+    """The entries of ``holds`` that it waits for; None from an older member. An object is also in
+    ``held`` if one owner in the session holds it while another waits."""
 
 
 class SessionOpenResult(Struct, array_like=True):

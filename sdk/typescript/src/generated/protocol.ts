@@ -707,6 +707,7 @@ export interface FoundName {
   name: string;
   part: string;
   about: string;
+  holder_process: string;
 }
 
 export interface GivenBack {
@@ -2360,6 +2361,8 @@ export interface SessionInfo {
   holds: string[];
   namespaces: string[];
   has_keys: boolean | null;
+  held: string[] | null;
+  awaited: string[] | null;
 }
 
 export interface SessionList {
