@@ -7,6 +7,8 @@
   ``settlement``. Each order is settled once, even if a worker crashes.
 - ``scheduler``: two processes, of which the leader reports the settled orders every second.
   Every write carries the leader's fencing token.
+- ``supplier``: two processes that contend for the lock ``stock``. One adds a delivery to the
+  stock while the other waits.
 - ``customer``: discovers the instances and places orders.
 - ``viewer``: prints events as they happen.
 

@@ -20,6 +20,8 @@ PARTS = {
     "worker-3": "worker",
     "scheduler-1": "scheduler",
     "scheduler-2": "scheduler",
+    "supplier-1": "supplier",
+    "supplier-2": "supplier",
     "customer": "customer",
 }
 LAST = ("viewer",)

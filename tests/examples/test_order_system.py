@@ -4,10 +4,7 @@ import asyncio
 import contextlib
 import json
 import os
-import re
 import signal
-import subprocess
-import sys
 import time
 import urllib.request
 from collections.abc import Callable, Coroutine, Iterator
@@ -19,49 +16,10 @@ import pytest
 from coordinator_sdk import Client, ClusterMismatch, Instance, KeyValue, NotFound
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from examples.order_system import common
+from tests.examples.demo import PATIENCE_SECONDS, Demo
 from tests.support.waiting import poll
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
-
-PATIENCE_SECONDS = 60.0
-
-
-class Demo:
-    """`python -m examples.order_system`, with what it prints."""
-
-    def __init__(self, root: Path, folder: Path, endpoint: str, *flags: str) -> None:
-        self.log = folder / "demo.log"
-        environment = {**os.environ, "COORDINATOR_ENDPOINTS": endpoint}
-        environment.pop("COORDINATOR_APPLICATION", None)
-        with self.log.open("wb") as log:
-            self.process = subprocess.Popen(
-                [sys.executable, "-m", "examples.order_system", *flags],
-                cwd=root,
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-            )
-
-    @property
-    def output(self) -> str:
-        return self.log.read_text()
-
-    @property
-    def pids(self) -> dict[str, int]:
-        """Its parts' process ids, by name."""
-        found = re.findall(r"^(\S+) +started, pid (\d+)$", self.output, re.MULTILINE)
-        return {name: int(pid) for name, pid in found}
-
-    def ends(self) -> int:
-        return self.process.wait(PATIENCE_SECONDS)
-
-    def kill(self) -> None:
-        """End it and its parts, whatever has happened."""
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
 
 
 async def ask_demo(demo: Demo, what: str, ask: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
@@ -197,7 +155,7 @@ async def test_the_demo_exits_cleanly_on_ctrl_c(whole_demo: Demo, client: Client
     assert demo.ends() == 0, demo.output
     pids = demo.pids
     assert all(statuses[-2:] == ["draining", "gone"] for statuses in shown.values()), shown
-    assert len(pids) == 9
+    assert len(pids) == 11
     assert [pid for pid in pids.values() if is_alive(pid)] == []
     assert demo.output.endswith("all parts stopped\n")
 
