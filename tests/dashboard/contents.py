@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from threading import Thread
+from unittest import mock
 
 from coordinator_sdk.sync import Client, Lock
 
@@ -29,7 +31,14 @@ def _fail() -> None:
     raise ValueError(HOSTILE)
 
 
-def wait_in_line(client: Client, name: str, owner: str, *also: str) -> Thread:
+@contextmanager
+def application(name: str) -> Iterator[None]:
+    """Give an application name to the sessions that are opened within the block."""
+    with mock.patch.dict(os.environ, COORDINATOR_APPLICATION=name):
+        yield
+
+
+def wait_in_line(client: Client, name: str, owner: str | None, *also: str) -> Thread:
     """Let somebody wait for a lock, or several, until it is granted, then release it."""
     before = client.locks.get(name).waiting
 

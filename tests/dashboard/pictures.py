@@ -17,7 +17,7 @@ from playwright.sync_api import Browser, expect
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running_cluster
 from tests.dashboard.browser import ROOT, Tab, headless, tab_of
-from tests.dashboard.contents import wait_in_line
+from tests.dashboard.contents import application, wait_in_line
 from tests.support.application_failures import EXPECTED, application_failures
 
 IMAGES = ROOT / "docs" / "img"
@@ -118,17 +118,25 @@ def shop(client: Client) -> Iterator[int]:
                     made.drain()
                 if (service, number) == ("search", 3):
                     made.maintenance("disk replacement")
-        for name, owner, waiting in (
+
+        def connected() -> Client:
+            return stack.enter_context(Client(client.endpoint))
+
+        for name, holder, waiting in (
             ("deploy/prod", "ci-runner-7", ("ci-runner-2", "ci-runner-9", "release-bot")),
             ("db/migrate", "migrator-0", ("migrator-1",)),
             ("cron/nightly-report", "scheduler-1", ()),
         ):
-            stack.enter_context(client.locks.lock(name, owner=owner, reason="release 4.2"))
-            for one in waiting:
-                wait_in_line(client, name, one)
+            waiters = {waiter: connected() for waiter in waiting}
+            joins = stack.enter_context(ExitStack())  # Runs after the release, before they close.
+            with application(holder):
+                stack.enter_context(connected().locks.lock(name, reason="release 4.2"))
+            for waiter, its_client in waiters.items():
+                with application(waiter):
+                    joins.callback(wait_in_line(its_client, name, None).join, 10)
         for election in ("scheduler", "invoices"):
-            leading = client.elections.lead(election, value=b"10.0.3.11:8080", owner="host-1")
-            stack.enter_context(leading)
+            with application("billing"):
+                stack.enter_context(connected().elections.lead(election, value=b"10.0.3.11:8080"))
         for topic in ("shop.payments", "shop.shipments"):
             client.topics.publish(topic, b'{"order": 1}')
         yield past

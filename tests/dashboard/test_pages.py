@@ -394,11 +394,15 @@ def test_wait_chains_are_shown_as_graph_and_text(tab: Tab, client: Client) -> No
     for thread in threads:
         thread.start()
     tab.open("waits")
-    expect(tab.fact("circle")).to_contain_text(re.compile("Deadlock: web-., web-. are waiting"))
+    expect(tab.fact("circle")).to_contain_text(
+        re.compile(r"Deadlock: .+ \(web-.\), .+ \(web-.\) are waiting")
+    )
     expect(tab.content.locator(".node.circle")).to_have_count(2)
     for waiter, blocker in (("web-2", "web-1"), ("second", "deployer")):
-        row = tab.content.get_by_role("row", name=re.compile(f"^{waiter}"))
-        expect(row.locator("[data-label='Blocked by']")).to_have_text(blocker)
+        row = tab.content.get_by_role("row").filter(has=tab.page.locator(".note", has_text=waiter))
+        expect(row.locator("[data-label='Blocked by']")).to_have_text(
+            re.compile(rf"^[^,]+ \({blocker}\)\s*$")
+        )
     done.set()
     client.locks.force_release("stock", reason="a circle")
     expect(tab.fact("circle")).to_have_count(0)

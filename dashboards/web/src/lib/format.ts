@@ -41,7 +41,7 @@ export function millis(value: number): string {
   return value < 10 ? `${value.toFixed(value < 1 ? 2 : 1)} ms` : `${Math.round(value)} ms`;
 }
 
-interface Process {
+export interface Process {
   application: string;
   host: string;
   pid: number;
@@ -56,9 +56,4 @@ export function process({ application, host, pid }: Process): string {
 /** Quote a word for a POSIX shell, if it needs quotes. */
 export function shellWord(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`;
-}
-
-/** Name a holder by its owner, or by its process if the SDK generated the owner, such as `Task-3#1`. */
-export function holderName(holder: Process & { owner: string }): string {
-  return /#\d+$/.test(holder.owner) && holder.application ? process(holder) : holder.owner;
 }

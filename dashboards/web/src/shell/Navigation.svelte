@@ -1,16 +1,21 @@
 <script lang="ts">
   import { health, toneOf } from "../state/health.svelte";
-  import { allowedPanels, GROUPS } from "../state/panels";
+  import { allowedPanels, GROUPS, type Panel } from "../state/panels";
   import { href, place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
   import { span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
+  import { followUsage } from "../state/usage.svelte";
   import ChangePassword from "./ChangePassword.svelte";
 
   let { isOpen, close }: { isOpen: boolean; close: () => void } = $props();
   let isChangingPassword = $state(false);
+  let isExpanded = $state(false);
+  const isUnused = followUsage();
+  const unused = $derived(allowedPanels().filter((panel) => isUnused(panel) && !health.on(panel.name).length));
+  const listed = $derived(allowedPanels().filter((panel) => !unused.includes(panel)));
   const groups = $derived(
-    GROUPS.map((group) => ({ group, members: allowedPanels().filter((panel) => panel.group === group) })).filter(
+    GROUPS.map((group) => ({ group, members: listed.filter((panel) => panel.group === group) })).filter(
       ({ members }) => members.length,
     ),
   );
@@ -31,25 +36,27 @@
     <div>
       {#if group !== GROUPS[0]}<p class="group" id="menu-{group}">{group}</p>{/if}
       <ul class="menu" aria-labelledby={group === GROUPS[0] ? undefined : `menu-${group}`}>
-        {#each members as { name, title } (name)}
-          {@const findings = name === "overview" ? health.findings : health.on(name)}
-          <li>
-            <a
-              href={href(name)}
-              aria-current={name === place.panel ? "page" : undefined}
-              aria-describedby={findings.length ? `issues-${name}` : undefined}
-              onclick={close}>{title}</a
-            >
-            {#if findings.length}
-              <span class="badge {toneOf(findings)}" id="issues-{name}" data-issues={name}>
-                {findings.length}<span class="visually-hidden">{findings.length === 1 ? " issue" : " issues"}</span>
-              </span>
-            {/if}
-          </li>
-        {/each}
+        {@render entries(members)}
       </ul>
     </div>
   {/each}
+  {#if unused.length}
+    <div>
+      <button
+        type="button"
+        class="group quiet"
+        id="menu-unused"
+        aria-expanded={isExpanded}
+        aria-controls="unused-pages"
+        onclick={() => (isExpanded = !isExpanded)}
+      >
+        Not in use ({unused.length}) <span aria-hidden="true">{isExpanded ? "▾" : "▸"}</span>
+      </button>
+      <ul class="menu" id="unused-pages" aria-labelledby="menu-unused">
+        {@render entries(unused.filter(({ name }) => isExpanded || name === place.panel))}
+      </ul>
+    </div>
+  {/if}
   <p class="help small"><a href="/manual/">Manual</a> · <a href="/docs">HTTP API</a></p>
   <div class="who">
     {#if session.user}
@@ -66,6 +73,25 @@
   </div>
 </nav>
 {#if isChangingPassword}<ChangePassword close={() => (isChangingPassword = false)} />{/if}
+
+{#snippet entries(members: Panel[])}
+  {#each members as { name, title } (name)}
+    {@const findings = name === "overview" ? health.findings : health.on(name)}
+    <li>
+      <a
+        href={href(name)}
+        aria-current={name === place.panel ? "page" : undefined}
+        aria-describedby={findings.length ? `issues-${name}` : undefined}
+        onclick={close}>{title}</a
+      >
+      {#if findings.length}
+        <span class="badge {toneOf(findings)}" id="issues-{name}" data-issues={name}>
+          {findings.length}<span class="visually-hidden">{findings.length === 1 ? " issue" : " issues"}</span>
+        </span>
+      {/if}
+    </li>
+  {/each}
+{/snippet}
 
 <style>
   nav {
@@ -99,6 +125,14 @@
     font-weight: 600;
     letter-spacing: 0.04em;
     text-transform: uppercase;
+  }
+
+  button.group {
+    display: flex;
+    align-items: center;
+    justify-content: space-between;
+    width: 100%;
+    border: 0;
   }
 
   li {

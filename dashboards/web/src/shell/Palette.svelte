@@ -6,7 +6,7 @@
   import { cluster } from "../state/cluster.svelte";
   import { allowedPanels } from "../state/panels";
   import { place } from "../state/place.svelte";
-  import { goTo, nounOf, rankOf, search } from "../state/search";
+  import { goTo, hintOf, nounOf, rankOf, search } from "../state/search";
   import { session } from "../state/session.svelte";
   import { nextTheme } from "../state/theme.svelte";
   import { switchZone, zone } from "../state/times.svelte";
@@ -55,7 +55,7 @@
     const names = answer.found.map((found) => ({
       words: found.kind === "services" && found.part ? `${found.part} of ${found.name}` : found.name,
       noun: nounOf(found),
-      hint: found.about,
+      hint: hintOf(found),
       run: () => goTo(found),
     }));
     // Among equal matches, pages come before names.

@@ -2,6 +2,7 @@
 
 import type { ClusterEvent, ClusterFinding } from "coordinator-sdk/protocol";
 
+import { withoutTasks } from "../lib/holders";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
 
@@ -63,10 +64,11 @@ class Health {
       // The `no_leader` finding already names the missing members.
       this.findings = wrong.findings
         .filter(({ kind }) => !(isLeaderless && kind === "member_lost"))
-        .map(escalated)
+        .map((finding) => escalated({ ...finding, found: withoutTasks(finding.found) }))
         .sort((a, b) => Number(b.level === "bad") - Number(a.level === "bad"));
       this.sinceMs = Math.max(happened.since_ms, happened.time_ms - HOUR_MS);
-      this.#mergeEvents(isSameConnection ? this.events : [], happened.events.map(escalated));
+      const events = happened.events.map((event) => escalated({ ...event, what: withoutTasks(event.what) }));
+      this.#mergeEvents(isSameConnection ? this.events : [], events);
       this.#epoch = epoch;
     } catch {
       // Without permission or connection, keep the previous data.

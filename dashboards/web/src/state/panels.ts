@@ -8,6 +8,7 @@
 import type { Action } from "coordinator-sdk/protocol";
 import type { Component } from "svelte";
 
+import type { cluster } from "./cluster.svelte";
 import { session } from "./session.svelte";
 
 /** The groups of the menu, in order. The first has no heading. */
@@ -18,6 +19,13 @@ interface Counted {
   kind: string;
   title: string;
   domain?: string;
+}
+
+/** The parameters of a list request that reads one item from the member's own state. */
+interface Probe {
+  namespace: string;
+  limit: 1;
+  serializable: true;
 }
 
 export interface PanelFacts {
@@ -37,6 +45,8 @@ export interface PanelFacts {
   /** The namespace of its records, if it is not the one that is shown. */
   namespace?: string;
   counts?: Counted | Counted[];
+  /** For a secondary primitive, whether the namespace has such an object. If not, the menu collapses the entry. */
+  isUsed?: (client: typeof cluster.client, probe: Probe) => Promise<boolean>;
 }
 
 export interface Panel extends PanelFacts {

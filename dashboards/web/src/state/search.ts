@@ -3,6 +3,7 @@
 import type { FoundName } from "coordinator-sdk/protocol";
 
 import { encodeText } from "../lib/bytes";
+import { withOwner } from "../lib/holders";
 import { partsOf } from "../lib/keynames";
 import { cluster } from "./cluster.svelte";
 import { panelOf } from "./panels";
@@ -28,6 +29,11 @@ export function nounOf({ kind, part }: FoundName): string {
   if (kind === "members") return "Member";
   const title = panelOf(kind)?.title ?? kind;
   return title.split(" ")[0] === "Rate" ? "Rate limit" : title.split(" ")[0]!.replace(/(ch)es$|s$/, "$1");
+}
+
+/** The details of a search result. For a grant, the member's `about` names only the owner. */
+export function hintOf({ about, holder_process }: FoundName): string {
+  return holder_process ? `held by ${withOwner(holder_process, about.replace(/^held by /, ""))}` : about;
 }
 
 /** Go to the page of a search result. */

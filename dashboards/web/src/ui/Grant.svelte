@@ -4,7 +4,8 @@
 
   import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
   import { records } from "../lib/systemkey";
-  import { count, process } from "../lib/format";
+  import { count } from "../lib/format";
+  import { holderName, ownerNote } from "../lib/holders";
   import { cluster } from "../state/cluster.svelte";
   import { href, place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
@@ -101,8 +102,8 @@
               {#if kind.mark}<span aria-hidden="true">{kind.mark}</span>{/if}
               {kind.holder ?? "Holder"}
             </strong>
-            <strong class="name">{holder.owner}</strong>
-            <span class="small name">{process(holder)}</span>
+            <strong class="name">{holderName(holder)}</strong>
+            {#if ownerNote(holder)}<span class="small">Owner: <span class="name">{ownerNote(holder)}</span></span>{/if}
             <span class="small dim">
               {kind.held ?? "Held for"}
               <Since ms={holder.since_ms} /> ·

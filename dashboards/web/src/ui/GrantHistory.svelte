@@ -2,7 +2,8 @@
 <script lang="ts">
   import type { GrantDomain, PastGrant } from "coordinator-sdk/protocol";
 
-  import { process, span } from "../lib/format";
+  import { span } from "../lib/format";
+  import { holderName, ownerNote } from "../lib/holders";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
@@ -45,7 +46,7 @@
   }
 
   const COLUMNS: Column<PastGrant>[] = [
-    { title: "Owner", kind: "name", value: ({ owner }) => owner, note: process },
+    { title: "Holder", kind: "name", value: holderName, note: ownerNote },
     { title: "Started", width: 130, value: ({ since_ms }) => since_ms, cell: started },
     {
       title: "Duration",

@@ -1,6 +1,7 @@
 <!-- All locks, semaphores or elections that are held, the longest queue first. -->
 <script lang="ts" generics="Info extends { name: string }, H extends Holder">
   import type { Holder, Kind } from "../lib/grants";
+  import { holderName } from "../lib/holders";
   import { read } from "../state/resource.svelte";
   import Listing from "./Listing.svelte";
   import type { Column } from "./table";
@@ -19,7 +20,7 @@
 
   function wordsOf(info: Info): string[] {
     const { holder, shared } = kind.grantOf(info);
-    return [holder?.owner ?? "", ...(shared?.holders ?? []).map(({ owner }) => owner)];
+    return (holder ? [holder] : (shared?.holders ?? [])).flatMap((party) => [holderName(party), party.owner]);
   }
 </script>
 

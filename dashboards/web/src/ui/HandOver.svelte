@@ -2,7 +2,7 @@
 <script lang="ts" generics="H extends Holder">
   import type { Confirmed } from "../lib/destructive";
   import type { Holder, Waiter } from "../lib/grants";
-  import { process } from "../lib/format";
+  import { fullName } from "../lib/holders";
   import { place } from "../state/place.svelte";
   import Confirm from "./Confirm.svelte";
   import Field from "./Field.svelte";
@@ -30,7 +30,7 @@
 
 <button type="button" onclick={() => (leaving = holder)}>Hand over…</button>
 {#if leaving}
-  {@const { owner, token } = leaving}
+  {@const { token } = leaving}
   <Confirm
     title="Hand over {name}?"
     verb="Request hand-over"
@@ -39,8 +39,9 @@
     close={() => (leaving = null)}
   >
     <p>
-      <strong class="name">{owner}</strong> will be asked to hand over to <strong class="name">{next.owner}</strong>
-      ({process(next)}). If the holder does not hand over within {WITHIN_MS / 1000} seconds, the hand-over will be forced.
+      <strong class="name">{fullName(leaving)}</strong> will be asked to hand over to
+      <strong class="name">{fullName(next)}</strong>.
+      If the holder does not hand over within {WITHIN_MS / 1000} seconds, the hand-over will be forced.
     </p>
     <Field maxlength={200} bind:value={reason}>Reason (sent to the holder)</Field>
   </Confirm>

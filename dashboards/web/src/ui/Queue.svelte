@@ -3,7 +3,8 @@
   import type { Snippet } from "svelte";
 
   import type { Waiter } from "../lib/grants";
-  import { count, process } from "../lib/format";
+  import { count } from "../lib/format";
+  import { holderName, ownerNote } from "../lib/holders";
   import Since from "./Since.svelte";
 
   interface Props {
@@ -33,8 +34,8 @@
       <li class="waiter" data-place={at + 1}>
         <span class="place mono" aria-label="position {at + 1}">{at + 1}</span>
         <span class="who">
-          <strong class="name">{waiter.owner}</strong>
-          <span class="small dim name">{process(waiter)}</span>
+          <strong class="name">{holderName(waiter)}</strong>
+          {#if ownerNote(waiter)}<span class="small dim">Owner: <span class="name">{ownerNote(waiter)}</span></span>{/if}
           <span class="small dim">
             {verb} <Since ms={waiter.since_ms} />
             {#if waiter.reason}· {waiter.reason}{/if}

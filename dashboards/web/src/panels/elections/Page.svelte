@@ -3,7 +3,8 @@
 
   import { bytesOf, shown } from "../../lib/bytes";
   import type { Kind } from "../../lib/grants";
-  import { plural, process } from "../../lib/format";
+  import { plural } from "../../lib/format";
+  import { fullName, holderName, ownerNote } from "../../lib/holders";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -36,7 +37,7 @@
   };
 
   const COLUMNS: Column<ElectionInfo>[] = [
-    { title: "Leader", kind: "name", value: ({ leader }) => leader?.owner, note: ({ leader }) => (leader ? process(leader) : "") },
+    { title: "Leader", kind: "name", value: ({ leader }) => (leader ? holderName(leader) : ""), note: ({ leader }) => (leader ? ownerNote(leader) : "") },
     { title: "Leading for", kind: "age", width: 110, value: ({ leader }) => leader?.since_ms, isOptional: true },
     { title: "Candidates", kind: "number", width: 110, value: ({ waiting }) => waiting, isOptional: true },
     { title: "Fencing token", kind: "number", width: 130, value: ({ leader }) => leader?.token, isOptional: true },
@@ -55,9 +56,9 @@
     {/if}
   {/snippet}
   {#snippet loss(leader, next)}
-    This ends the term of <strong class="name">{leader.owner}</strong> ({process(leader)}).
+    This ends the term of <strong class="name">{fullName(leader)}</strong>.
     {#if next}
-      <strong class="name">{next.owner}</strong> will become the leader.
+      <strong class="name">{fullName(next)}</strong> will become the leader.
     {:else}
       There are no other candidates, so the election will have no leader.
     {/if}

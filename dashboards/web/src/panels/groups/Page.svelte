@@ -2,7 +2,8 @@
   import type { GroupInfo, GroupPlace } from "coordinator-sdk/protocol";
 
   import type { Grant, Kind } from "../../lib/grants";
-  import { count, plural, process } from "../../lib/format";
+  import { count, plural } from "../../lib/format";
+  import { fullName } from "../../lib/holders";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -77,7 +78,7 @@
     </span>
   {/snippet}
   {#snippet loss(participant)}
-    <strong class="name">{participant.owner}</strong> ({process(participant)}) will lose rank
+    <strong class="name">{fullName(participant)}</strong> will lose rank
     {count(participant.rank)}. The other participants will be notified, and the first participant in reserve,
     if there is one, will take over the rank.
   {/snippet}

@@ -6,4 +6,5 @@ export default {
   order: 20,
   needs: "lock:read",
   counts: { kind: "holder", title: "Group participants" },
+  isUsed: async (client, probe) => (await client.call("groups.list", probe)).groups.length > 0,
 } satisfies PanelFacts;

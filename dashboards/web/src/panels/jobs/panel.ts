@@ -10,4 +10,5 @@ export default {
     { kind: "holder", title: "Running jobs" },
     { kind: "job", title: "Finished jobs" },
   ],
+  isUsed: async (client, probe) => (await client.call("jobs.list", probe)).jobs.length > 0,
 } satisfies PanelFacts;

@@ -6,4 +6,5 @@ export default {
   order: 30,
   needs: "lock:read",
   counts: { kind: "latch", title: "Latches" },
+  isUsed: async (client, probe) => (await client.call("latches.list", probe)).latches.length > 0,
 } satisfies PanelFacts;

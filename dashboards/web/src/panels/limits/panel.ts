@@ -6,4 +6,5 @@ export default {
   order: 40,
   needs: "limit:read",
   counts: { kind: "limit", title: "Rate limits" },
+  isUsed: async (client, probe) => (await client.call("limits.list", probe)).limits.length > 0,
 } satisfies PanelFacts;

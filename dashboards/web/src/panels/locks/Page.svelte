@@ -2,7 +2,8 @@
   import type { LockHolder, LockInfo } from "coordinator-sdk/protocol";
 
   import type { Grant, Kind } from "../../lib/grants";
-  import { plural, process } from "../../lib/format";
+  import { plural } from "../../lib/format";
+  import { fullName, holderName, ownerNote } from "../../lib/holders";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -49,9 +50,9 @@
     {
       title: "Holder",
       kind: "name",
-      value: ({ holder }) => holder?.owner,
+      value: ({ holder }) => (holder ? holderName(holder) : undefined),
       note: ({ holder, shared, holders }) =>
-        shared ? `Shared, ${plural(holders.length, "holder")}` : holder ? process(holder) : "",
+        [holder && ownerNote(holder), shared && `Shared, ${plural(holders.length, "holder")}`].filter(Boolean).join(" · "),
       isOptional: true,
     },
     { title: "Held for", kind: "age", width: 100, value: ({ holder }) => holder?.since_ms },
@@ -69,17 +70,17 @@
     {/if}
   {/snippet}
   {#snippet loss(holder, next, others)}
-    <strong class="name">{holder.owner}</strong> ({process(holder)}) will lose the lock.
+    <strong class="name">{fullName(holder)}</strong> will lose the lock.
     {#if holder.also.length}
       It will also lose <span class="name">{holder.also.join(", ")}</span>.
     {/if}
     {#if others}
       {plural(others, "other holder")} will keep the lock.
     {:else if next?.also?.length}
-      The lock will be reserved for <strong class="name">{next.owner}</strong>, which is also waiting for
+      The lock will be reserved for <strong class="name">{fullName(next)}</strong>, which is also waiting for
       <span class="name">{next.also.join(", ")}</span>.
     {:else if next}
-      <strong class="name">{next.owner}</strong> will acquire the lock next.
+      <strong class="name">{fullName(next)}</strong> will acquire the lock next.
     {:else}
       No clients are waiting, so the lock will be free.
     {/if}

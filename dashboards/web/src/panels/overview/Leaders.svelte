@@ -1,6 +1,7 @@
 <!-- The leader of each election. -->
 <script lang="ts">
-  import { holderName, plural } from "../../lib/format";
+  import { count } from "../../lib/format";
+  import { fullName } from "../../lib/holders";
   import Summary from "./Summary.svelte";
   import { polled } from "./polled";
 
@@ -18,7 +19,7 @@
   empty="No elections are active."
 >
   {#snippet detail({ leader, waiting })}
-    {#if waiting}<span class="dim">{plural(waiting, "other candidate")} ·</span>{/if}
-    <span class="dim">led by</span> <span class="name">{leader && holderName(leader)}</span>
+    {#if waiting}<span class="dim">{count(waiting)} waiting ·</span>{/if}
+    <span class="dim">led by</span> <span class="name">{leader && fullName(leader)}</span>
   {/snippet}
 </Summary>

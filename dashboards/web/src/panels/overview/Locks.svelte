@@ -1,6 +1,7 @@
 <!-- The locks that are held, the longest queue first. A shared lock counts once, as on its page. -->
 <script lang="ts">
-  import { count, holderName } from "../../lib/format";
+  import { count } from "../../lib/format";
+  import { fullName } from "../../lib/holders";
   import Summary from "./Summary.svelte";
   import { polled } from "./polled";
 
@@ -16,7 +17,7 @@
     {#if shared}
       <span class="dim">shared by</span> {count(holders.length)}
     {:else}
-      <span class="dim">held by</span> <span class="name">{holder && holderName(holder)}</span>
+      <span class="dim">held by</span> <span class="name">{holder && fullName(holder)}</span>
     {/if}
   {/snippet}
 </Summary>

@@ -46,7 +46,7 @@
               {#if findings.length}<span class={toneOf(findings)} role="img" aria-label="Has an issue">▲</span>{/if}
               <a class="name" href={href(panel, [name])}>{name}</a>
             </span>
-            <span class="cut detail">{@render detail(item)}</span>
+            <span class="detail">{@render detail(item)}</span>
           </li>
         {/each}
       </ul>
@@ -76,5 +76,7 @@
   .detail {
     position: relative;
     font-size: 13px;
+    text-align: right;
+    overflow-wrap: anywhere;
   }
 </style>

@@ -7,4 +7,5 @@ export default {
   letter: "c",
   needs: "schedule:read",
   counts: { kind: "schedule", title: "Schedules" },
+  isUsed: async (client, probe) => (await client.call("schedules.list", probe)).schedules.length > 0,
 } satisfies PanelFacts;

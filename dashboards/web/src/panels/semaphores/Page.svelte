@@ -2,7 +2,8 @@
   import type { SemaphoreHolder, SemaphoreInfo } from "coordinator-sdk/protocol";
 
   import type { Grant, Kind } from "../../lib/grants";
-  import { count, plural, process } from "../../lib/format";
+  import { count, plural } from "../../lib/format";
+  import { fullName } from "../../lib/holders";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -55,7 +56,7 @@
     </span>
   {/snippet}
   {#snippet loss(holder)}
-    <strong class="name">{holder.owner}</strong> ({process(holder)}) will lose
+    <strong class="name">{fullName(holder)}</strong> will lose
     {plural(holder.permits, "permit")}, which waiting clients can then acquire. The former holder will
     keep running and may not notice immediately.
   {/snippet}

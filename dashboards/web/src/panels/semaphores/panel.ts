@@ -7,4 +7,5 @@ export default {
   letter: "p",
   needs: "lock:read",
   counts: { kind: "holder", title: "Semaphore holders" },
+  isUsed: async (client, probe) => (await client.call("semaphores.list", probe)).semaphores.length > 0,
 } satisfies PanelFacts;

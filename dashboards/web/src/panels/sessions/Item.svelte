@@ -18,11 +18,17 @@
   import Head from "../../ui/Head.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";
+  import { awaitedBy, heldBy } from "./objects";
   import Time from "./Time.svelte";
 
   let { name: id }: { name: string } = $props();
 
   const LINKS_SHOWN = 200;
+
+  interface Link {
+    name: string;
+    path: string | undefined;
+  }
 
   interface SessionOrLease {
     session: SessionInfo | null;
@@ -46,19 +52,18 @@
   let isEnding = $state(false);
   const info = $derived(answer.value?.session);
   const lease = $derived(answer.value?.lease);
-  /** What is attached to it, with links. */
-  const links = $derived(
-    info?.holds.map((name) => ({ name, path: pathOf(name) })) ??
-      (lease?.keys ?? [])
-        .map((key) => decoded(key, lease?.keys_encoding))
-        .map((key) => ({ name: shown(key), path: href("keys", partsOf(toBase64(key))) })),
+  const held = $derived(info ? heldBy(info) : []);
+  const keys = $derived(
+    (lease?.keys ?? [])
+      .map((key) => decoded(key, lease?.keys_encoding))
+      .map((key) => ({ name: shown(key), path: href("keys", partsOf(toBase64(key))) })),
   );
   const mayEnd = $derived(session.canChange && session.may(info ? "session:operate" : "lease:use"));
 
-  function pathOf(held: string): string | undefined {
-    const [domain = "", namespace, ...parts] = held.split("/");
+  function linkTo(name: string): Link {
+    const [domain = "", namespace, ...parts] = name.split("/");
     const isLinked = panelOf(domain) && namespace === place.namespace;
-    return isLinked ? href(domain, [parts.join("/")]) : undefined;
+    return { name, path: isLinked ? href(domain, [parts.join("/")]) : undefined };
   }
 
   function end(client: Confirmed): Promise<unknown> {
@@ -96,15 +101,12 @@
               <span class="tag">{name}={value}</span>{" "}
             {/each}
           </p>
-          <h2>{info ? "Held objects" : "Attached keys"}</h2>
-          <ul>
-            {#each links.slice(0, LINKS_SHOWN) as { name, path } (path ?? name)}
-              <li><svelte:element this={path ? "a" : "span"} class="name" href={path}>{name}</svelte:element></li>
-            {:else}
-              <li class="dim">None</li>
-            {/each}
-            {#if links.length > LINKS_SHOWN}<li class="dim">and {count(links.length - LINKS_SHOWN)} more</li>{/if}
-          </ul>
+          {#if info}
+            {@render list("Holds", held.map(linkTo))}
+            {@render list("Waits for", awaitedBy(info).map(linkTo))}
+          {:else}
+            {@render list("Attached keys", keys)}
+          {/if}
         </div>
       {:else}
         <Empty>This session or lease no longer exists. Everything attached to it was released or deleted.</Empty>
@@ -126,14 +128,26 @@
         session. Its locks will pass to the next waiters, its elections will choose new leaders, and its instances
         will be deregistered. The process itself will keep running.
       </p>
-      {#if info.holds.length}
-        <p class="small">Currently held: {info.holds.slice(0, 10).join(", ")}{info.holds.length > 10 ? " …" : ""}</p>
+      {#if held.length}
+        <p class="small">Currently held: {held.slice(0, 10).join(", ")}{held.length > 10 ? " …" : ""}</p>
       {/if}
     {:else}
       <p>This immediately deletes the lease and its {plural(lease?.keys.length ?? 0, "attached key")}.</p>
     {/if}
   </Confirm>
 {/if}
+
+{#snippet list(title: string, links: Link[])}
+  <h2>{title}</h2>
+  <ul aria-label={title}>
+    {#each links.slice(0, LINKS_SHOWN) as { name, path } (path ?? name)}
+      <li><svelte:element this={path ? "a" : "span"} class="name" href={path}>{name}</svelte:element></li>
+    {:else}
+      <li class="dim">None</li>
+    {/each}
+    {#if links.length > LINKS_SHOWN}<li class="dim">and {count(links.length - LINKS_SHOWN)} more</li>{/if}
+  </ul>
+{/snippet}
 
 <style>
   ul {

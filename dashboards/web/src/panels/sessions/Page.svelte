@@ -11,31 +11,39 @@
   import { matching } from "../../ui/matching";
   import type { Column } from "../../ui/table";
   import Leases from "./Leases.svelte";
+  import { awaitedBy, heldBy } from "./objects";
   import Time, { timeLeft } from "./Time.svelte";
 
-  const HOLDS_SHOWN = 3;
+  const NAMES_SHOWN = 3;
   const answer = read("sessions.list", undefined, { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
   // Sessions closest to expiry come first.
   const shown = $derived(sessions.toSorted((a, b) => a.remaining_ms - b.remaining_ms));
 
-  function moreOf(holds: string[]): string {
-    return holds.length > HOLDS_SHOWN ? `and ${count(holds.length - HOLDS_SHOWN)} more` : "";
+  function moreOf(names: string[]): string {
+    return names.length > NAMES_SHOWN ? `and ${count(names.length - NAMES_SHOWN)} more` : "";
+  }
+
+  function textOf(names: string[]): string {
+    return [...names.slice(0, NAMES_SHOWN), moreOf(names)].join(" ");
   }
 
   const COLUMNS: Column<SessionInfo>[] = [
     { title: "Process", kind: "name", value: process, note: ({ session, actor }) => (actor ? `${session} · ${actor}` : session) },
     { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, text: ({ remaining_ms }) => timeLeft(remaining_ms), cell: remaining },
-    { title: "Holds", value: ({ holds }) => holds.length, text: ({ holds }) => [...holds.slice(0, HOLDS_SHOWN), moreOf(holds)].join(" "), cell: held, isOptional: true },
+    { title: "Holds", value: (info) => heldBy(info).length, text: (info) => textOf(heldBy(info)), cell: held, isOptional: true },
+    { title: "Waits for", value: (info) => awaitedBy(info).length, text: (info) => textOf(awaitedBy(info)), cell: awaited, isOptional: true },
     { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true },
     { title: "Age", kind: "age", width: 100, value: ({ opened_ms }) => opened_ms, isOptional: true },
   ];
 </script>
 
 {#snippet remaining({ remaining_ms, ttl_ms }: SessionInfo)}<Time leftMs={remaining_ms} ttlMs={ttl_ms} />{/snippet}
-{#snippet held({ holds }: SessionInfo)}
-  {#each holds.slice(0, HOLDS_SHOWN) as name (name)}<span class="tag cut">{name}</span>{" "}{/each}
-  <span class="small dim">{moreOf(holds)}</span>
+{#snippet held(info: SessionInfo)}{@render tags(heldBy(info))}{/snippet}
+{#snippet awaited(info: SessionInfo)}{@render tags(awaitedBy(info))}{/snippet}
+{#snippet tags(names: string[])}
+  {#each names.slice(0, NAMES_SHOWN) as name (name)}<span class="tag cut">{name}</span>{" "}{/each}
+  <span class="small dim">{moreOf(names)}</span>
 {/snippet}
 
 <Head title="Sessions and leases">
@@ -50,7 +58,7 @@
   <List
     of={answer}
     total={sessions.length}
-    items={matching(shown, COLUMNS, ({ holds }) => holds)}
+    items={matching(shown, COLUMNS, (info) => [...heldBy(info), ...awaitedBy(info)])}
     columns={COLUMNS}
     keyOf={({ session }) => session}
     href={({ session }) => href("sessions", [session])}

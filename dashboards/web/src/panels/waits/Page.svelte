@@ -1,6 +1,7 @@
 <!-- The clients that wait for locks and permits, and their blockers: as a graph and as a table. -->
 <script lang="ts">
   import { plural, span } from "../../lib/format";
+  import { withOwner } from "../../lib/holders";
   import { panelOf } from "../../state/panels";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -27,7 +28,7 @@
   const endsMs = $derived(Math.min(...circle.map(({ untilMs }) => untilMs ?? Infinity)));
 
   function names(nodes: Node[]): string {
-    return nodes.map(({ owner }) => owner).join(", ");
+    return nodes.map(({ process, owner }) => withOwner(process, owner)).join(", ");
   }
 
   /** The findings about the locks and semaphores with these names. */
@@ -39,8 +40,8 @@
     {
       title: "Waiter",
       kind: "name",
-      value: ({ owner }) => owner,
-      note: ({ process, others }) => (others ? `${process} and ${plural(others, "other waiter")}` : process),
+      value: ({ process }) => process,
+      note: ({ owner, others }) => (others ? `${owner} and ${plural(others, "other waiter")}`.trim() : owner),
       tone: ({ isInCircle }) => (isInCircle ? "bad" : ""),
     },
     { title: "Needs", value: ({ wants }) => [...wants].join(), cell: wanted },

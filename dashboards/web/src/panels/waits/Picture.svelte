@@ -67,10 +67,10 @@
         style:width="{WIDTH}px"
         style:height="{HEIGHT}px"
       >
-        <strong class="cut"
-          ><span class="name">{node.owner}</span>{#if node.others}{" "}and {plural(node.others, "other")}{/if}</strong
-        >
-        <span class="small dim cut">{node.process}</span>
+        <strong class="name cut">{node.process}</strong>
+        {#if node.owner || node.others}
+          <span class="small dim cut">{node.owner}{#if node.others}{" "}and {plural(node.others, "other")}{/if}</span>
+        {/if}
         {#if node.holds.size}<span class="small cut">Holds <strong class="name">{[...node.holds].join(", ")}</strong></span>{/if}
         {#if node.wants.size}
           <span class="small cut">

@@ -2,11 +2,12 @@
 
 import type { Awaiting, WaitParty } from "coordinator-sdk/protocol";
 
-import { process } from "../../lib/format";
+import { holderName, ownerNote } from "../../lib/holders";
 
 /** A holder or a waiter. */
 export interface Node {
   id: string;
+  /** Empty if it adds nothing to the process. */
   owner: string;
   process: string;
   session: string;
@@ -43,7 +44,7 @@ export function graphOf(awaited: Awaiting[]): Graph {
     let node = nodes.get(id);
     if (!node) {
       node = {
-        ...{ id, owner: party.owner, process: process(party), session: party.session },
+        ...{ id, owner: ownerNote(party), process: holderName(party), session: party.session },
         ...{ holds: new Set(), wants: new Set(), behind: new Set(), sinceMs: 0, untilMs: null },
         ...{ others: 0, column: 0, row: 0, isInCircle: false, isNearCircle: false },
       };

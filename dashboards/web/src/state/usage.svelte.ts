@@ -1,0 +1,36 @@
+/** Finds out which secondary primitives the selected namespace uses. */
+
+import { SvelteSet } from "svelte/reactivity";
+
+import { cluster } from "./cluster.svelte";
+import { panels, type Panel } from "./panels";
+import { place } from "./place.svelte";
+import { resource } from "./resource.svelte";
+import { session } from "./session.svelte";
+
+const POLL_MS = 15_000;
+
+/**
+ * Return a test for whether a page's primitive is unused; to be called while a component is set up.
+ *
+ * A primitive counts as used from its first sighting on, so that short-lived objects do not move the menu.
+ */
+export function followUsage(): (panel: Panel) => boolean {
+  const seen = new SvelteSet<string>();
+  const keyOf = ({ name }: Panel) => JSON.stringify([session.user, place.namespace, name]);
+  const isUnused = (panel: Panel) => Boolean(panel.isUsed) && !seen.has(keyOf(panel));
+  const mayAsk = ({ needs }: Panel) => session.isKnown && (!needs || session.may(needs, "", place.namespace));
+
+  async function check(panel: Panel): Promise<void> {
+    const key = keyOf(panel);
+    if (await panel.isUsed?.(cluster.client, { namespace: place.namespace, limit: 1, serializable: true })) seen.add(key);
+  }
+
+  resource({
+    key: () => [session.isKnown, session.user],
+    ask: () => Promise.allSettled(panels.filter(isUnused).filter(mayAsk).map(check)),
+    everyMs: POLL_MS,
+    isLiveOnly: true,
+  });
+  return isUnused;
+}

@@ -1,0 +1,177 @@
+"""What a newcomer sees: the demo's lock, the names of holders, sessions, and a short menu."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import httpx
+import pytest
+from playwright.sync_api import Browser, Locator, expect
+
+from coordinator_sdk import AcquireTimeout
+from coordinator_sdk.sync import Client
+from coordinator_sdk.testing import EmbeddedCoordinator, embedded
+from examples.order_system import common
+from tests.dashboard.browser import ROOT, Tab, tab_of
+from tests.dashboard.contents import application, wait_in_line
+from tests.examples.demo import Demo
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
+
+PROCESS = rf"billing@\S+/{os.getpid()}"
+
+
+@pytest.fixture
+def server() -> Iterator[EmbeddedCoordinator]:
+    """An empty server whose clock the test can advance."""
+    with embedded() as started:
+        yield started
+
+
+@pytest.fixture
+def client(server: EmbeddedCoordinator) -> Iterator[Client]:
+    with application("billing"), Client(server.url) as connected:
+        yield connected
+
+
+@pytest.fixture
+def tab(browser: Browser, server: EmbeddedCoordinator) -> Iterator[Tab]:
+    with tab_of(browser, server.url, bypass_csp=True) as opened:
+        yield opened
+
+
+def cell(tab: Tab, row: str, column: str) -> Locator:
+    return tab.content.get_by_role("row").filter(has_text=row).locator(f"[data-label='{column}']")
+
+
+def test_the_demo_has_a_contended_lock(tab: Tab, tmp_path: Path) -> None:
+    """One supplier holds the lock while the other waits, and then they swap."""
+    tab.open("locks", common.STOCK_LOCK)
+    queue = tab.content.get_by_role("list", name="Holder and queue")
+    demo = Demo(ROOT, tmp_path, tab.url)
+    try:
+        for holder, waiter in ((1, 2), (2, 1)):
+            turn = re.compile(rf"Holder\s+supplier-{holder}@.*supplier-{waiter}@", re.DOTALL)
+            expect(queue).to_contain_text(turn, timeout=80_000)
+    finally:
+        demo.kill()
+
+
+def test_a_holder_is_named_by_its_process(tab: Tab, client: Client) -> None:
+    """No page, dialog, search result or event shows the task that the API reports as the owner."""
+    client.locks.lock("ledger").acquire()
+    client.locks.force_release("ledger", reason="it hangs")
+    with (
+        client.locks.lock("ledger"),
+        client.elections.lead("ledger"),
+        client.locks.semaphore("ledger", limit=1),
+        client.groups.join("ledger"),
+    ):
+        waiting = wait_in_line(client, "ledger", None)
+        assert client.locks.get("ledger").queue[0].owner.startswith("Task-")
+        tab.open()
+        tab.shows(re.compile(f"held by {PROCESS}"), re.compile(f"led by {PROCESS}"))
+        tab.shows("An operator released lock", f"(pid {os.getpid()})")
+        tab.lacks("Task-")
+        for panel in ("locks", "elections", "waits"):
+            tab.go(panel)
+            tab.shows(re.compile(PROCESS))
+            tab.lacks("Task-")
+        for panel, action in (
+            ("locks", "Hand over…"),
+            ("locks", "Release…"),
+            ("elections", "Remove…"),
+            ("semaphores", "Release…"),
+            ("groups", "Remove…"),
+        ):
+            tab.go(panel, "ledger")
+            expect(tab.content.locator(".holder strong.name")).to_have_text(re.compile(PROCESS))
+            expect(tab.fact("history")).to_contain_text(re.compile(PROCESS))
+            tab.content.get_by_role("button", name=action).click()
+            expect(tab.page.get_by_role("dialog")).to_contain_text(re.compile(PROCESS))
+            expect(tab.page.locator("body")).not_to_contain_text("Task-")
+            tab.page.keyboard.press("Escape")
+        tab.page.keyboard.press("Control+k")
+        tab.page.get_by_role("combobox", name="Command").fill("ledger")
+        expect(tab.page.get_by_role("listbox")).to_contain_text(re.compile(f"held by {PROCESS}"))
+        expect(tab.page.get_by_role("listbox")).not_to_contain_text("Task-")
+    waiting.join(20)
+
+
+def test_a_chosen_owner_stays_visible(tab: Tab, client: Client) -> None:
+    """The owner follows the process, even if it ends in a number as a generated owner does."""
+    with client.locks.lock("ledger", owner="build#42"):
+        tab.open()
+        tab.shows(re.compile(rf"{PROCESS} \(build#42\)"))
+        tab.go("locks")
+        tab.shows(re.compile(rf"{PROCESS}\s*build#42"))
+        tab.go("locks", "ledger")
+        tab.shows(re.compile(rf"{PROCESS}\s*Owner: build#42"))
+
+
+def test_the_ttl_ring_warns_only_of_an_overdue_renewal(
+    tab: Tab, server: EmbeddedCoordinator
+) -> None:
+    """The ring has a label, and shows no countdown while the session is in good standing."""
+    with httpx.Client(base_url=f"{server.url}/v1", trust_env=False) as http:
+        session = http.post("/sessions", json={"ttl_ms": 3_000_000}).json()["session"]
+        request = {"session": session, "owner": "script"}
+        http.post("/locks/ledger/acquire", json=request).raise_for_status()
+    tab.open("locks", "ledger")
+    expect(tab.content.locator(".holder strong.name")).to_have_text("script")
+    expect(tab.fact("session-ttl")).to_have_text("Session alive")
+    server.clock.advance(2_400)
+    expect(tab.fact("session-ttl")).to_contain_text("Renewal overdue")
+
+
+def test_sessions_separate_held_from_awaited(tab: Tab, client: Client) -> None:
+    """A waiter does not appear to hold the lock, and neither does a request that timed out."""
+    ledger, own, missed = (f"locks/default/{name}" for name in ("ledger", "own", "missed"))
+    with Client(tab.url) as other:
+        with application("reports"):
+            other.locks.lock("own").acquire()
+        with client.locks.all("ledger", "missed"):
+            with pytest.raises(AcquireTimeout):
+                other.locks.lock("missed", timeout=0.05).acquire()
+            waiters = [wait_in_line(other, "ledger", None), wait_in_line(client, "missed", None)]
+            session = client.locks.get("ledger").queue[0].session
+            assert {ledger, own} <= set(client.sessions.get(session).holds)
+            tab.open("sessions")
+            expect(cell(tab, "billing@", "Holds").locator(".tag")).to_have_count(2)
+            expect(cell(tab, "billing@", "Waits for")).to_have_text(missed)
+            expect(cell(tab, "reports@", "Holds")).to_have_text(own)
+            expect(cell(tab, "reports@", "Waits for")).to_have_text(ledger)
+            tab.content.get_by_role("link", name="reports@").click()
+            expect(tab.content.get_by_role("list", name="Holds")).to_have_text(own)
+            expect(tab.content.get_by_role("list", name="Waits for")).to_have_text(ledger)
+        for waiter in waiters:
+            waiter.join(20)
+        expect(tab.content.get_by_role("list", name="Waits for")).to_have_text("None")
+
+
+def test_the_menu_collapses_unused_primitives(tab: Tab, client: Client) -> None:
+    """The keyboard reaches them, the current page stays visible, and first use reveals an entry."""
+    client.config.put("checkout", {"title": "Shop"})
+    tab.page.clock.install()
+    tab.open()
+    menu = tab.page.get_by_role("navigation", name="Pages")
+    for title in ("Services", "Locks", "Elections", "Topics", "Configuration"):
+        expect(menu.get_by_role("link", name=title)).to_be_visible()
+    latches = menu.get_by_role("link", name="Latches")
+    toggle = menu.get_by_role("button", name="Not in use")
+    expect(latches).to_have_count(0)
+    toggle.press("Enter")
+    expect(toggle).to_have_attribute("aria-expanded", "true")
+    expect(latches).to_be_visible()
+    assert tab.violations() == []
+    tab.page.keyboard.press("Tab")
+    tab.page.keyboard.press("Enter")
+    expect(tab.content.locator("h1")).to_have_text("Consumer groups")
+    toggle.press("Space")
+    expect(menu.get_by_role("list", name="Not in use")).to_have_text("Consumer groups")
+    client.groups.latch("warm", ["cache", "web"]).arrive("web")
+    tab.page.clock.fast_forward(15_000)
+    expect(latches).to_be_visible()
