@@ -152,6 +152,7 @@ fix: $(DEV_STAMP) ## Apply automatic lint and format fixes, and regenerate deriv
 	@$(BIN)/python -m tools.operations_page
 	@$(BIN)/python -m tools.sdk_page
 	@$(BIN)/python -m tools.metrics_page
+	@$(BIN)/python -m tools.settings_page
 	@$(BIN)/python -m tools.grafana_dashboards
 	@$(BIN)/python -m tools.sync_types
 	@$(BIN)/python -m tools.typescript_types

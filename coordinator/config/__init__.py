@@ -106,7 +106,9 @@ class Config:
     """
 
     name: str = _flag("default", "Name of this member.", _MEMBER)
-    data_dir: str = _flag("", "Data directory; <name>.coordinator if empty.", _MEMBER)
+    data_dir: str = _flag(
+        "", "Data directory, whose parent must exist; <name>.coordinator if empty.", _MEMBER
+    )
     listen_client_urls: Names = _flag(
         ("http://127.0.0.1:2379",), "URLs to listen on for clients.", _MEMBER, names
     )
@@ -114,11 +116,19 @@ class Config:
         (), "Client URLs to advertise; the listen URLs if empty.", _MEMBER, names
     )
     listen_metrics_urls: Names = _flag(
-        (), "Extra URLs that serve only health and metrics.", _MEMBER, names
+        (),
+        "Extra URLs that serve only health and metrics, for callers without a certificate.",
+        _MEMBER,
+        names,
     )
-    heartbeat_interval: int = _flag(100, "Time between heartbeats.", _MEMBER, duration_ms)
+    heartbeat_interval: int = _flag(
+        100, "Time between Raft heartbeats, 10ms to 10s.", _MEMBER, duration_ms
+    )
     election_timeout: int = _flag(
-        1000, "Time without heartbeats after which a new leader is elected.", _MEMBER, duration_ms
+        1000,
+        "Time without heartbeats before an election, from 5 heartbeat intervals to 50s.",
+        _MEMBER,
+        duration_ms,
     )
     snapshot_count: int = _flag(10_000, "Entries kept in the log for slow members.", _MEMBER, count)
     log_level: str = _flag(
@@ -201,7 +211,10 @@ class Config:
         (), "Additional host names of this member: a.example,*.b.example.", _PROTECTION, names
     )
     allowed_origins: Names = _flag(
-        (), "Origins of web pages that may call this member.", _PROTECTION, names
+        (),
+        "Origins of web pages that may call this member, including that of a TLS proxy.",
+        _PROTECTION,
+        names,
     )
     require_auth: bool = _flag(
         False, "Serve only local clients until authentication is enabled.", _PROTECTION, switch
@@ -223,28 +236,37 @@ class Config:
     password_cost: int = _flag(15, "Memory used to hash a password, as log2 of KiB.", _AUTH, count)
     oidc_issuer: str = _flag("", "External issuer whose tokens are accepted.", _AUTH)
     oidc_audience: str = _flag("", "Audience required in OIDC tokens.", _AUTH)
-    oidc_jwks_file: str = _flag("", "Keys of the OIDC issuer, a JSON Web Key Set.", _AUTH)
+    oidc_jwks_file: str = _flag(
+        "", "Keys of the OIDC issuer, a JSON Web Key Set; reread every minute.", _AUTH
+    )
     oidc_jwks_url: str = _flag("", "URL of the OIDC issuer's keys.", _AUTH)
     oidc_user_claim: str = _flag("sub", "The claim that names the user.", _AUTH)
     oidc_user_prefix: str = _flag("", "Prefix added to OIDC user names.", _AUTH)
     oidc_issuers_file: str = _flag(
-        "", "TOML file with additional OIDC issuers, such as Kubernetes.", _AUTH
+        "", "TOML file with additional OIDC issuers, such as Kubernetes; read at startup.", _AUTH
     )
     cert_file: str = _flag("", "Certificate for https, PEM.", _TLS)
     key_file: str = _flag("", "PEM private key for --cert-file.", _TLS)
     trusted_ca_file: str = _flag("", "CAs of client certificates, PEM.", _TLS)
-    client_cert_auth: bool = _flag(False, "Require client certificates.", _TLS, switch)
+    client_cert_auth: bool = _flag(
+        False, "Require client certificates; implied by --trusted-ca-file.", _TLS, switch
+    )
     client_cert_allowed_hostname: str = _flag(
         "", "Host name required in client certificates.", _TLS
     )
-    client_crl_file: str = _flag("", "Revoked client certificates: a CRL, PEM.", _TLS)
+    client_crl_file: str = _flag("", "Revoked client certificates: a CRL, PEM or DER.", _TLS)
     auto_tls: bool = _flag(
         False, "Use a self-signed certificate if --cert-file is empty.", _TLS, switch
     )
     listen_peer_urls: Names = _flag(
-        ("http://127.0.0.1:2380",), "URLs to listen on for peers.", _CLUSTER, names
+        ("http://127.0.0.1:2380",),
+        "URLs to listen on for peers; a single member starts even if the default port is taken.",
+        _CLUSTER,
+        names,
     )
-    initial_advertise_peer_urls: Names = _flag((), "Peer URLs to advertise.", _CLUSTER, names)
+    initial_advertise_peer_urls: Names = _flag(
+        (), "Peer URLs to advertise; the listen URLs if empty.", _CLUSTER, names
+    )
     peer_cert_file: str = _flag("", "Certificate for https between members, PEM.", _CLUSTER)
     peer_key_file: str = _flag("", "PEM private key for --peer-cert-file.", _CLUSTER)
     peer_trusted_ca_file: str = _flag("", "CAs of peer certificates, PEM.", _CLUSTER)
@@ -253,7 +275,7 @@ class Config:
     )
     peer_cert_allowed_cn: str = _flag("", "Common name required of peers.", _CLUSTER)
     peer_cert_allowed_hostname: str = _flag("", "Host name required of peers.", _CLUSTER)
-    peer_crl_file: str = _flag("", "Revoked peer certificates: a CRL, PEM.", _CLUSTER)
+    peer_crl_file: str = _flag("", "Revoked peer certificates: a CRL, PEM or DER.", _CLUSTER)
     peer_auto_tls: bool = _flag(
         False,
         (
@@ -271,9 +293,11 @@ class Config:
     )
     cipher_suites: Names = _flag((), "TLS 1.2 cipher suites, using Go's names.", _BOTH, names)
     self_signed_cert_validity: int = _flag(
-        1, "Validity of --auto-tls certificates, in years.", _BOTH, count
+        1, "Validity of --auto-tls certificates, from 1 to 100 years.", _BOTH, count
     )
-    initial_cluster: str = _flag("", "Initial members: name=url,...", _CLUSTER)
+    initial_cluster: str = _flag(
+        "", "Initial members: name=url,... Repeat a name to give it several URLs.", _CLUSTER
+    )
     initial_cluster_state: str = _flag(
         "new",
         "Whether to create or join a cluster; auto asks the initial members.",
@@ -310,7 +334,9 @@ class Config:
     etcd_endpoints: Names = _flag(
         (), "Client URLs of the etcd cluster that stores the log.", LOG_GROUP, names
     )
-    etcd_prefix: str = _flag("coordinator/", "Key prefix in etcd; use one per cluster.", LOG_GROUP)
+    etcd_prefix: str = _flag(
+        "coordinator/", "Key prefix in etcd; must not overlap another cluster's.", LOG_GROUP
+    )
     etcd_cacert: str = _flag("", "CA certificates for etcd, PEM.", LOG_GROUP)
     etcd_cert: str = _flag("", "Client certificate for etcd, PEM.", LOG_GROUP)
     etcd_key: str = _flag("", "PEM private key for --etcd-cert.", LOG_GROUP)
@@ -324,7 +350,7 @@ class Config:
     postgres_schema: str = _flag("coordinator", "PostgreSQL schema; one per cluster.", LOG_GROUP)
     postgres_password_file: str = _flag(
         "",
-        "File containing the password; or set COORDINATOR_POSTGRES_PASSWORD.",
+        "Password file, reread for each login; or set COORDINATOR_POSTGRES_PASSWORD.",
         LOG_GROUP,
         is_secret=True,
     )

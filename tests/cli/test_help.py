@@ -25,7 +25,7 @@ def test_settings_have_kinds_and_units(capsys: pytest.CaptureFixture[str]) -> No
     """Durations and sizes are named as such, and their defaults have units."""
     page = " ".join(page_of(capsys, "serve").split())
     for row in (
-        "--heartbeat-interval DURATION Time between heartbeats. [100ms]",
+        "--heartbeat-interval DURATION Time between Raft heartbeats, 10ms to 10s. [100ms]",
         "--keep-alive-timeout DURATION Maximum idle time between HTTP requests. [75s]",
         "--quota-backend-bytes SIZE Storage quota for all records; 0 for the default. [2GiB]",
         "--max-request-bytes SIZE Maximum size of a request. [1536KiB]",

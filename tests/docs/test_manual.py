@@ -19,7 +19,6 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from coordinator.config import setting_fields
 from coordinator_sdk import sync
 from coordinator_sdk.testing import running
 from tests.dashboard.browser import headless, tab_of
@@ -27,7 +26,6 @@ from tests.support.waiting import block_until
 from tools.manual.navigation import CONTENTS, listed_pages, navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import public_names, write_sdk
-from tools.manual.settings_page import write_settings
 
 COPIED = ("__init__.py", "manual/__init__.py", "manual/background.py", "manual/pages.py")
 """What `make run` starts beside a member."""
@@ -89,15 +87,6 @@ def test_every_public_name_is_on_a_page(tmp_path: Path) -> None:
     assert {path for path, _ in public_names().values()} <= set(entries)
     assert {"coordinator_sdk.locks.Lock", "coordinator_sdk.sync.Locks"} <= set(entries)
     assert {f"coordinator_sdk.sync.{name}" for name in sync.__all__} <= set(entries)
-
-
-def test_every_setting_has_its_row(tmp_path: Path) -> None:
-    """Each setting appears in the reference with its flag and its variable."""
-    (tmp_path / "docs/reference").mkdir(parents=True)
-    (page,) = write_settings(tmp_path)
-    text = (tmp_path / page).read_text(encoding="utf-8")
-    for flag, setting in setting_fields().items():
-        assert f"| `--{flag}`<br>`COORDINATOR_{setting.name.upper()}` |" in text
 
 
 @pytest.mark.medium

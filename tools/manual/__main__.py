@@ -14,7 +14,6 @@ from tools.manual.http_pages import fetch_documents, write_operations
 from tools.manual.navigation import navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import SDK, write_sdk
-from tools.manual.settings_page import write_settings
 from tools.manual.websocket_page import write_websocket
 
 WORK: Final = ROOT / ".data-manual"
@@ -34,7 +33,6 @@ def gather(work: Path) -> Path:
     openapi, asyncapi = fetch_documents("/openapi.json", "/asyncapi.json")
     generated["HTTP operations"] = write_operations(folder, openapi)
     generated["Interfaces"] = write_websocket(folder, asyncapi)
-    generated["Server"] = write_settings(folder)
     shutil.copy(SETTINGS.with_name("manual.css"), folder)
     shutil.copy(ROOT / "dashboards/web/public/icon.svg", folder)
     entries = json.dumps(navigation(pages, generated)).replace('": ', '" = ')

@@ -3,8 +3,8 @@
 import re
 from pathlib import Path
 
-from coordinator.cli.server.settings import default_of
 from coordinator.config import setting_fields
+from tools.settings_page import PAGE, with_tables
 
 OTHER_FLAGS = {"config-file", "origin"}
 
@@ -29,12 +29,7 @@ def test_the_page_gives_the_defaults_of_the_limits(repository: Path) -> None:
     assert {"max-request-bytes", "max-connections", "ping-interval"} <= set(shown)
 
 
-def test_the_page_and_the_help_agree_on_defaults(repository: Path) -> None:
-    """A default that the page has as a value is the one that `coordinator serve --help` shows."""
-    page = (repository / "docs/reference/settings.md").read_text()
-    shown = dict(re.findall(r"^\| `--([a-z-]+)` \| `([^`|]+)` \|", page, re.MULTILINE))
-    helped = {flag: default_of(setting) for flag, setting in setting_fields().items()}
-    assert {"election-timeout", "history-bytes", "log-level"} <= set(shown)
-    defaults_of_others = {"data-dir"}  # follows from the name
-    for flag in shown.keys() - defaults_of_others:
-        assert shown[flag] == helped[flag], flag
+def test_the_tables_of_flags_are_up_to_date() -> None:
+    """The page describes each flag as its declaration does: python -m tools.settings_page."""
+    page = PAGE.read_text(encoding="utf-8")
+    assert page == with_tables(page)
