@@ -5,7 +5,8 @@ Layout:
     lock            held by the running process, contains its process id
     log/identity    member id, data-directory id and cluster id
     log/*.log       the Raft log, with term and vote
-    state.db        the state database
+    log/spare       the preallocated next segment of the log
+    state.db        the state database, updated asynchronously from the log
     backup.tmp      a backup while it is being made
     tls/            self-generated certificates; may exist before anything else
 

@@ -1,4 +1,11 @@
-"""Extract the credential of an HTTP request: a header, a cookie or a client certificate."""
+"""Extract the credential of an HTTP request: a header, a cookie or a client certificate.
+
+A login with ``"cookie": true`` sets an ``HttpOnly``, ``SameSite=Strict`` cookie, which is also
+``Secure`` under TLS, and ``POST /v1/auth/renew`` replaces it. To prevent cross-site request
+forgery, HTTP writes and WebSockets that use the cookie need an ``Origin`` that matches the member's
+address, an advertised URL or ``--allowed-origins``. HTTP writes also need
+``X-Coordinator-CSRF: 1``.
+"""
 
 from __future__ import annotations
 

@@ -65,7 +65,11 @@ def add(command_set: CommandSet) -> None:
     sized = group.command("datascale", datascale, "", "write many keys and report memory usage")
     for parser, prefix in ((timed, "/etcdctl-check-perf/"), (sized, "/etcdctl-check-datascale/")):
         parser.add_argument("--prefix", default=prefix, help="prefix of the keys to write")
-        parser.add_argument("--load", default="s", help="workload size: s, m, l or xl")
+        parser.add_argument(
+            "--load",
+            default="s",
+            help="writes per second: s (150), m (1,000), l (8,000) or xl (15,000)",
+        )
         parser.add_argument("--auto-compact", action="store_true", help="compact at the end")
         parser.add_argument("--auto-defrag", action="store_true", help="defragment at the end")
 

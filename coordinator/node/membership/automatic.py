@@ -3,6 +3,11 @@
 All pods of a StatefulSet get the same flags, so the flags cannot say which of the two is meant. An
 empty data directory cannot either: it may be new, or have replaced one that was lost. So the member
 asks the others, and waits for as long as their answers leave any doubt.
+
+A listed member creates the cluster if all other listed members report having no data. A member that
+was added but has never run joins; a voter first waits for all other voters to respond. A member
+waits if it has not been added, if it has run before and lost its data, or if too few members
+respond.
 """
 
 from __future__ import annotations

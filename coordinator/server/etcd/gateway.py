@@ -1,6 +1,12 @@
 """The JSON gateway: etcd's calls as ``POST /v3/...`` with JSON bodies.
 
 This is an ASGI application, so uvicorn has already parsed the request and applied the HTTP limits.
+
+As in etcd, unknown fields and ``Content-Type`` are ignored, and ``Grpc-Timeout`` sets the deadline.
+Bytes are base64-encoded, 64-bit integers are returned as strings, and zero-valued fields are
+omitted. In requests, integers can also be numbers, and enum values can be names or numbers. An
+error has the fields ``error``, ``message`` and ``code``. A streaming call returns one object with a
+``result`` per line, and its request body can contain a sequence of messages.
 """
 
 from __future__ import annotations

@@ -4,6 +4,16 @@ A record's bytes are *counted*, or they are *overhead*. Counted is what users cr
 commands that may be refused can add to it. Overhead is what the cluster keeps in order to work with
 that, such as deliveries and statuses. It has an allowance of its own, so that the work goes on when
 the quota is used up.
+
+Overhead consists of instance statuses and session-bound instances; retention state and deleted
+topics; the index of delivery times; a consumer group's patterns, positions, indexes, messages in
+flight and redeliveries; a dead letter's key and reason; a schedule's state and runs; job outcomes
+stored after the quota is reached; latches that were reset; and the limits of semaphores and rate
+limits that were not set with ``resize``.
+
+An object's bytes include its parts: an instance's probe options, a group's header filter, a latch's
+arrivals and a discovery token's members. A delayed message counts at the size it will have when
+published.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The buffer sizes on the storage page match the code."""
+"""The buffer sizes in the description of the capacity benchmark match the code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from coordinator.state.keyspace import history
 from coordinator.state.machine import requests
 from coordinator.storage import engine, state, write_behind
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "storage.md"
+PAGE = Path(__file__).parents[3] / "tests" / "bench" / "README.md"
 ROW = re.compile(r"^\| (.+?) \| (\d+) MiB \|$", re.MULTILINE)
 
 
