@@ -61,7 +61,7 @@ def test_a_service_is_called_by_name(
             self.end_headers()
             self.wfile.write(f"100 at {self.path}".encode())
 
-    files_of(repository / "docs/howto/call-by-name.md", tmp_path)
+    files_of(repository / "docs/reference/services.md", tmp_path)
     with ThreadingHTTPServer(("127.0.0.1", 0), Payments) as http, Client(server.url) as client:
         threading.Thread(target=http.serve_forever, daemon=True).start()
         port = http.server_address[1]
@@ -104,7 +104,7 @@ def test_a_program_reads_its_local_copy_without_the_cluster(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """While the cluster does not answer, the program reads from disk what it read live before."""
-    files_of(repository / "docs/howto/local-copy.md", tmp_path)
+    files_of(repository / "docs/reference/services.md", tmp_path)
     with Client(server.url) as client:
         client.kv.put("config/limit", "5")
         with client.services.register("payments", address="10.0.0.5", ttl=60):
@@ -145,7 +145,7 @@ def test_the_program_about_shared_locks_runs(
 ) -> None:
     """Two readers enter while the writer still has the lock, and see what it wrote."""
     files = files_of(repository / "docs/reference/locks.md", tmp_path)
-    assert files == ["readers.py", "transfer.py"]
+    assert files == ["fenced.py", "readers.py", "transfer.py"]
     lines = run(tmp_path, environment, "readers.py").splitlines()
     assert sorted(lines) == ["one reads b'new prices'", "two reads b'new prices'"]
 
@@ -217,7 +217,7 @@ def test_replicas_migrate_once(
 ) -> None:
     """Of three replicas of the service that start together one migrates; all three serve with what
     that returned, and so does one that starts later."""
-    assert files_of(repository / "docs/howto/run-once.md", tmp_path) == ["service.py"]
+    assert "service.py" in files_of(repository / "docs/reference/jobs.md", tmp_path)
     ports = [free_port() for _ in range(4)]
     with ExitStack() as stack:
 
@@ -241,7 +241,7 @@ def test_a_blocking_migration_is_rejected_with_advice(
 ) -> None:
     """A service that passes a synchronous function as its migration does not start, and says what
     to pass instead."""
-    files_of(repository / "docs/howto/run-once.md", tmp_path)
+    files_of(repository / "docs/reference/jobs.md", tmp_path)
     service = tmp_path / "service.py"
     mistaken = service.read_text().replace(", work, ", ", migrate, ")
     assert "migrate, timeout" in mistaken
@@ -304,8 +304,8 @@ def test_without_a_server_the_error_says_what_to_do(
 def test_the_stale_token_is_refused(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """On the page about fencing, the write with the stale token is the one refused."""
-    assert files_of(repository / "docs/howto/fencing.md", tmp_path) == ["fenced.py"]
+    """In the program about fencing, the write with the stale token is the one refused."""
+    assert "fenced.py" in files_of(repository / "docs/reference/locks.md", tmp_path)
     printed = run(tmp_path, environment, "fenced.py")
     assert re.findall("True|False", printed) == ["True", "True", "False"]
 
@@ -314,8 +314,8 @@ def test_the_cron_job_runs_once(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The cron job works on its first start and not on its second."""
-    names = files_of(repository / "docs/howto/cron.md", tmp_path)
-    assert names == ["scheduled.py", "nightly.py"]
+    names = files_of(repository / "docs/reference/jobs.md", tmp_path)
+    assert names == ["service.py", "nightly.py"]
     working, written = run(tmp_path, environment, "nightly.py").splitlines()
     assert working == "writing the report"
     assert run(tmp_path, environment, "nightly.py").splitlines() == [written]
@@ -325,7 +325,7 @@ def test_a_waiting_host_takes_over_the_cron_job(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The day's run is not lost if its host is killed after another host has started."""
-    files_of(repository / "docs/howto/cron.md", tmp_path)
+    files_of(repository / "docs/reference/jobs.md", tmp_path)
     # The server is shared with other tests, so the job needs another name.
     program = (tmp_path / "nightly.py").read_text().replace("nightly-report", "killed-report")
     (tmp_path / "nightly.py").write_text(program)
@@ -343,7 +343,7 @@ def test_the_schedule_runs(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The scheduled program waits, and writes its report when it is asked to run now."""
-    files_of(repository / "docs/howto/cron.md", tmp_path)
+    files_of(repository / "docs/reference/schedules.md", tmp_path)
     with Background(tmp_path, environment, "scheduled.py") as program:
         program.until("ready")
         with Client(server.url) as client:
@@ -359,7 +359,7 @@ def test_the_service_drains_on_sigterm(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The draining service drains and deregisters on SIGTERM, and exits cleanly."""
-    assert files_of(repository / "docs/howto/drain.md", tmp_path) == ["drain.py"]
+    assert "drain.py" in files_of(repository / "docs/reference/services.md", tmp_path)
     with Background(tmp_path, environment, "drain.py") as service:
         service.until("registered")
         assert service.stop() == "draining\nderegistered\n"
@@ -370,7 +370,7 @@ def test_a_leadership_is_handed_over(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The leader that is asked to leave resigns, and the waiting candidate leads."""
-    assert files_of(repository / "docs/howto/hand-over.md", tmp_path) == ["handover.py"]
+    assert "handover.py" in files_of(repository / "docs/reference/elections.md", tmp_path)
     assert run(tmp_path, environment, "handover.py").splitlines() == [
         "first leaves: deploy",
         "second leads",

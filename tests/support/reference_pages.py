@@ -1,6 +1,6 @@
 """The names of the domains' pages in the reference."""
 
-_RENAMED = {"limits": "rate-limits", "discovery": "cluster-bootstrap"}
+_RENAMED = {"limits": "rate-limits", "discovery": "cluster-bootstrap", "publishing": "topics"}
 
 
 def page_name(domain: str) -> str:

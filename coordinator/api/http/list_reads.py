@@ -1,6 +1,9 @@
 """Serve cached list queries over HTTP: from the cache where it is valid, and with an ETag.
 
 The FastAPI route and `coordinator.server.http.shortcut` both answer through a `ListRead`.
+
+A 304 response is as consistent as a full one, and its header gives the current revision. Very long
+lists, past revisions, and ``/v1/services`` with authentication enabled are not cached.
 """
 
 from __future__ import annotations

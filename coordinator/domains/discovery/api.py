@@ -1,4 +1,10 @@
-"""The API of discovery: request checks, operations and HTTP routes."""
+"""The API of discovery: request checks, operations and HTTP routes.
+
+After a token expires, its URL returns status 410 for a day, and 404 after that. A member that
+restarts with the same peer URLs keeps its registration. Once the cluster is complete, further
+registrations are rejected. A member sends its credentials to the token's server only after an
+anonymous request is refused, and never follows redirects.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,9 @@ until that wrong time is reached.
 
 A forward jump of the clock is treated as an outage. Once the clock is corrected, the affected runs
 still start on time.
+
+Each run goes to the worker that has waited longest, or to the next one if that worker does not
+respond. If the leader's clock is wrong, runs start at the wrong time, but never twice.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""Deletes a topic, and later forgets the record that remembers its last sequence. Pure."""
+"""Deletes a topic, and later forgets the record that remembers its last sequence. Pure.
+
+Sequence numbers are never reused. A topic that is recreated while its record remains continues from
+its last number. The record is forgotten within a day, or immediately if half of the storage quota
+or of the namespace's overhead allowance is in use. From then on, every new topic in the namespace
+starts above that number.
+"""
 
 from __future__ import annotations
 

@@ -11,6 +11,9 @@ older, plus one tick for each change of leader, which restarts the running tick.
 
 From format 6 the newest message outlives the maximum age. Once it is expired and alone, the timer
 stops, so a quiet topic costs no entries. The next publish deletes it and restarts the timer.
+
+``max_bytes`` counts payloads, headers and 16 bytes per message. A tick lasts at least one second,
+and changing the maximum age restarts the count.
 """
 
 from itertools import product, takewhile

@@ -1,6 +1,8 @@
 """Serves the subscriptions of a member: one fan-out per namespace, fed by the watch hub.
 
 A fan-out watches the messages of its namespace while somebody subscribes to them.
+
+A stream item carries up to 500 messages and about 256 KiB, unless a single revision has more.
 """
 
 from __future__ import annotations

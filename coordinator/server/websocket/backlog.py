@@ -1,4 +1,8 @@
-"""The requests of one WebSocket that have been read and have not started yet."""
+"""The requests of one WebSocket that have been read and have not started yet.
+
+Connections take turns, so a burst mainly delays the client that sent it. To keep sessions alive
+meanwhile, a renewal can overtake up to 256 KiB of queued requests, but never a login or ``hello``.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 A cancellation can arrive before its request, and names no session. So each record,
 ``("", domain, finished, user, digest)``, belongs to a user, who cannot block another's tickets.
 No quota refuses these records; instead, a user's newer ones displace older ones.
+
+Fewer than `PER_USER_MAX` tickets are remembered if the storage quota is below 50 MiB.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Locks can be released in ``atexit`` handlers and ``__del__`` methods until the interpreter begins to
 shut down. A client that is garbage collected while open emits a `ResourceWarning`.
+
+If a signal handler raises an exception, an interrupted ``acquire()`` or ``open()`` acquires
+nothing, an interrupted ``release()`` completes in the background, and an interrupted watch or
+subscription loses no item. A client that is left open is closed when it is garbage collected.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Pure: time is an argument, in seconds of a clock that includes suspend. A lease is trusted until the
 *send* time of its last acknowledged renewal, plus its TTL, minus a margin. The cluster counts from
 the arrival of that renewal, so it cannot have expired the lease earlier.
+
+After the machine wakes from sleep, a session's ``alive`` is correct immediately, whereas its event
+``lost`` may not be set until the next heartbeat.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Identifies one run of a server, so that its workers can share a drain."""
+"""Identifies one run of a server, so that its workers can share a drain.
+
+An operator's drain ends when the server restarts, but not when it replaces a worker or loses its
+session. On Linux, a restart is recognized by its new listening socket, which systemd socket
+activation does not provide.
+"""
 
 from __future__ import annotations
 

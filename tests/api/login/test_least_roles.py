@@ -25,7 +25,7 @@ from tests.support.users import PASSWORD, guarded
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "permissions.md"
-ROW = re.compile(r"^\| (?:\[.+\]\((.+)\.md\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
+ROW = re.compile(r"^\| (?:\[.+\]\((.+)\.md\S*\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
 NAME = "own"
 Feature = Callable[[Client, Client], Awaitable[None]]
 FEATURES: dict[tuple[str, str], Feature] = {}
@@ -189,7 +189,7 @@ async def _operate_letters(user: Client, root: Client) -> None:
     assert await user.consumers.drop("g") == 1
 
 
-@feature("publishing", "publish messages and cancel delayed messages")
+@feature("topics", "publish messages and cancel delayed messages")
 async def _plan(user: Client, root: Client) -> None:
     await user.topics.publish_many([(NAME, "1"), (f"{NAME}.other", "2")])
     await user.topics.publish(NAME, b"3", delay=3600, id="later")
@@ -338,19 +338,19 @@ async def _operate_limits(user: Client, root: Client) -> None:
     await user.limits.remove(NAME)
 
 
-@feature("sessions", "open, list and close your own sessions")
+@feature("../concepts", "open, list and close your own sessions")
 async def _open_session(user: Client, root: Client) -> None:
     async with user.sessions.open(ttl=30) as session:
         assert [info.session for info in await user.sessions.list()] == [session.id]
 
 
-@feature("sessions", "inspect other users' sessions")
+@feature("../concepts", "inspect other users' sessions")
 async def _inspect_sessions(user: Client, root: Client) -> None:
     async with root.sessions.open(ttl=30) as session:
         assert (await user.sessions.get(session.id)).actor == "root"
 
 
-@feature("sessions", "close another user's session")
+@feature("../concepts", "close another user's session")
 async def _end_session(user: Client, root: Client) -> None:
     session = await root.sessions.open(ttl=30)
     await user.sessions.end(session.id)

@@ -7,6 +7,10 @@ A topic is idle if its last message is no newer than the revision recorded that 
 Each tick starts a pass over the rule's topics, unless one is running. The pass has its own timer,
 so that a long pass does not delay the ticks. It also forgets the topics that were deleted an idle
 time ago. Until then, their records tell returning subscribers what they have missed.
+
+Subscribers do not keep a topic, but its own maximum age does. SDKs before 0.8 send an age of 24
+hours in place of ``None``, so that age counts as the topic's own only if it was set while a rule
+matched the topic.
 """
 
 from __future__ import annotations
