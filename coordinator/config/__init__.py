@@ -259,10 +259,7 @@ class Config:
         False, "Use a self-signed certificate if --cert-file is empty.", _TLS, switch
     )
     listen_peer_urls: Names = _flag(
-        ("http://127.0.0.1:2380",),
-        "URLs to listen on for peers; a single member starts even if the default port is taken.",
-        _CLUSTER,
-        names,
+        ("http://127.0.0.1:2380",), "URLs to listen on for peers.", _CLUSTER, names
     )
     initial_advertise_peer_urls: Names = _flag(
         (), "Peer URLs to advertise; the listen URLs if empty.", _CLUSTER, names
