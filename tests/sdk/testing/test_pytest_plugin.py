@@ -46,7 +46,7 @@ def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Pa
     del files["pytest.ini"], files["test_shop.py"]  # See test_shared_server.py.
     for name, text in files.items():
         (project.path / name).write_text(text)
-    project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=6)
+    project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=7)
 
 
 def test_a_test_that_does_not_await_the_client_is_told_the_fix(project: pytest.Pytester) -> None:
