@@ -139,11 +139,11 @@ def failure(result: Result) -> str:
     """Return the paragraph about the cost of a member's failure."""
     ours = result["ours"]
     text = (
-        f"When the leader was killed under {result['clients']:,} clients with a session each, "
-        f"{ours['lost']:,} sessions were lost. "
+        f"In a test with {result['clients']:,} clients that each had a session, "
+        f"the leader was killed and {ours['lost']:,} sessions were lost. "
     )
     if ours["renewed_s"] is not None:
-        text += f"All were renewed again within {_renewed(ours)}. "
+        text += f"Every client renewed its session within {_renewed(ours)}. "
     text += (
         f"In the {AFTERMATH_SECONDS:g} s after the kill, each of the other members used "
         f"{ours['cores'] / 2:.0%} of a core on average."
