@@ -250,6 +250,10 @@ class Consumer:
         logged, the message returns to the group, and the next one is handled. If a message has no
         writes attached, the next one starts without waiting for the acknowledgement.
 
+        Each worker keeps its context variables between messages. `SystemExit` from an asynchronous
+        function is a failed try, and ends the program. From a synchronous one it ends only that
+        call, which has failed unless the status is 0.
+
         Args:
             function: An ordinary function that takes a `ReceivedMessage`.
             workers: Number of messages handled concurrently.
@@ -927,7 +931,8 @@ class Lock:
         Args:
             wait: Whether to wait for the cluster's confirmation. If False, the request is sent
                 ahead of this client's next changes, and retried until it succeeds or the session
-                ends. An object with an explicit ``owner`` always waits.
+                ends. Reads may briefly show it as still held. An object with an explicit ``owner``
+                always waits.
 
         Raises:
             LockLost: It had already been lost. With ``wait=False``, only if the client knows that.
@@ -1007,6 +1012,9 @@ class LockSet(Lock):
     together, so ``guard=held`` proves that all are held.
 
     ``held["a"]`` is the guard of a single lock, with its ``token``.
+
+    A hand-over of one of the locks asks the holder to release all of them. A waiting set can be the
+    successor only if it is first in the queue of each of its locks.
 
     Attributes:
         names: The names of the locks.
@@ -1105,7 +1113,8 @@ class Semaphore:
         Args:
             wait: Whether to wait for the cluster's confirmation. If False, the request is sent
                 ahead of this client's next changes, and retried until it succeeds or the session
-                ends. An object with an explicit ``owner`` always waits.
+                ends. Reads may briefly show it as still held. An object with an explicit ``owner``
+                always waits.
 
         Raises:
             LockLost: It had already been lost. With ``wait=False``, only if the client knows that.
@@ -2405,6 +2414,9 @@ class Locks:
         over. A holder that has not left after ``within`` seconds loses it. Calling this again
         restarts that time.
 
+        The successor's own timeout starts again when it moves to the front of the queue. A
+        successor that uses the TypeScript client still gives up at its original deadline.
+
         Example::
 
             client.elections.hand_over("scheduler", to="host-7", reason="deploy")
@@ -2631,6 +2643,9 @@ class Elections:
         over in the revision of the release. If the successor is gone by then, the next waiter takes
         over. A holder that has not left after ``within`` seconds loses it. Calling this again
         restarts that time.
+
+        The successor's own timeout starts again when it moves to the front of the queue. A
+        successor that uses the TypeScript client still gives up at its original deadline.
 
         Example::
 
