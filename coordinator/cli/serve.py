@@ -292,6 +292,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     from coordinator.engines.select import engine_of
     from coordinator.node.cluster_view import MembershipEnded
     from coordinator.node.node import Node
+    from coordinator.node.young_objects import YoungObjects
     from coordinator.server.server import Server, listen, listen_for_probes
 
     engine = engine_of(config)
@@ -311,6 +312,8 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
         app = build_app(node, domains)
         server = Server(app, app.state.serving, sockets, probe_sockets)
         gc.freeze()  # Objects loaded at startup live forever; scanning them only costs time.
+        young = YoungObjects()
+        node.on_tick.append(lambda: young.collect_if_overdue(node.machine.index))
         await server.startup()
         serving = asyncio.ensure_future(server.until_stopped())
         ended = asyncio.ensure_future(node.stopped.wait())
