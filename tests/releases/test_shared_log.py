@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from coordinator.wire.command import FORMAT
@@ -13,8 +16,20 @@ from tests.releases.engines import Engine, etcd, postgres
 from tests.releases.released import FORMATS, today, unpack
 from tests.releases.stored import check, contents, fill
 from tests.support.marks import VARIANT
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
+
+
+def counted_replicas(data: Path) -> int:
+    """Return how many replicas decide the cluster's format, which no API reports."""
+    (path,) = data.rglob("state.db")
+    with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as database:
+        row = database.execute("SELECT value FROM meta WHERE name = 'conf_state'").fetchone()
+    if row is None:
+        return 0
+    voters, *_ = msgspec.msgpack.decode(msgspec.msgpack.decode(row[0]))
+    return len(voters)
 
 
 @pytest.mark.parametrize(
@@ -41,6 +56,8 @@ async def test_replicas_of_two_releases_share_a_log(
             # The release's answers come first, because today's may have additional fields.
             before = contents(one.url, release)
             check(release, before, contents(other.url, release))
+            # A new replica holds the format back only after the next periodic membership check.
+            block_until("both replicas", lambda: counted_replicas(tmp_path / "one") == 2)
             for replica, take in ((other, release.take), (one, today), (other, today)):
                 assert replica.status()["format"] == release.format
                 replica.kill()
