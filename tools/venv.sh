@@ -99,7 +99,9 @@ echo "installing $lock"
 PIP_DISABLE_PIP_VERSION_CHECK=1
 export PIP_DISABLE_PIP_VERSION_CHECK
 errors=.venv/errors
-if ! .venv/bin/python -m pip install --quiet --require-hashes -r "$lock" 2>"$errors"; then
+# The lock file is complete. If older versions of pip resolve it again, they ignore the pin of a package
+# that is required with an extra, and fail as soon as that package has a newer release.
+if ! .venv/bin/python -m pip install --quiet --no-deps --require-hashes -r "$lock" 2>"$errors"; then
     cat "$errors" >&2
     if grep -qiE 'building wheel|failed to build|subprocess-exited-with-error|metadata-generation-failed' "$errors"; then
         fail "A package of $lock has no wheel for this machine and Python, and could not be built. Install what builds it, then run make again: $(builders)."
