@@ -50,6 +50,9 @@ def admit_record(connection: Connection, id: int, request: Any) -> None:
 
     A record is a lock or leadership held or waited for, or a registered instance.
 
+    An instance with a probe uses two records, and a request that waits in a queue uses two or
+    three.
+
     Raises:
         Exhausted: The user's limit is reached.
     """

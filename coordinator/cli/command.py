@@ -1,4 +1,9 @@
-"""The framework of coordctl: how a command is declared and parsed, and the context it runs in."""
+"""The framework of coordctl: how a command is declared and parsed, and the context it runs in.
+
+Flags can appear anywhere on the command line, except after the ``--`` that introduces a child
+command. The subcommands ``ls`` and ``list`` are interchangeable, except that ``lock list`` acquires
+a lock named ``list``.
+"""
 
 from __future__ import annotations
 

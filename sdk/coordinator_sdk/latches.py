@@ -1,4 +1,7 @@
-"""Latches: gates that open once, when all parties have arrived."""
+"""Latches: gates that open once, when all parties have arrived.
+
+If the cluster does not answer, a wait can last up to 10 seconds longer than its timeout.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Inspect and administer semaphores; permits are acquired with `Locks.semaphore`."""
+"""Inspect and administer semaphores; permits are acquired with `Locks.semaphore`.
+
+A semaphore and a lock can have the same name without blocking each other.
+
+A request for more permits than its own ``limit`` is rejected over HTTP, even after a resize. The
+SDK looks up the resized limit for such a request, which requires the ``lock:read`` permission.
+"""
 
 from __future__ import annotations
 

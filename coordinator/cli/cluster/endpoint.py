@@ -187,7 +187,11 @@ def _lacks_space(context: Context, endpoint: str) -> bool:
 
 
 async def health(context: Context) -> int:
-    """Check each endpoint by a linearizable read."""
+    """Check each endpoint by a linearizable read.
+
+    The report goes to standard error. A NOSPACE alarm causes only a warning here, whereas the HTTP
+    route ``/health`` reports the member as unhealthy.
+    """
     context.arguments(0, 0, "endpoint health takes no arguments")
     begun = time.monotonic()
     answers = await ask_each(context, await endpoints_of(context), partial(_check_health, context))

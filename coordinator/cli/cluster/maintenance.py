@@ -64,7 +64,11 @@ async def list_alarms(context: Context) -> None:
 
 
 async def disarm(context: Context) -> None:
-    """Clear all alarms."""
+    """Clear all alarms.
+
+    A NOSPACE alarm that the cluster raised clears by itself once there is space. One that was
+    raised by hand through the etcd API needs this command.
+    """
     context.arguments(0, 0, "alarm disarm command accepts no arguments")
     async with context.client() as client:
         _print_alarms(context, client, await client.cluster.disarm())

@@ -192,7 +192,10 @@ def split_address(text: str) -> tuple[str, int]:
 
 
 async def register(context: Context) -> int | None:
-    """Register an instance."""
+    """Register an instance.
+
+    The ID of a permanent instance defaults to its address and port, such as ``10.0.0.5:5432``.
+    """
     flags = context.flags
     complaint = "service register takes a name and an address:port"
     args = context.arguments(2, None if context.dashed == 2 else 2, complaint)

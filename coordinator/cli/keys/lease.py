@@ -1,4 +1,7 @@
-"""The ``lease`` commands: grant, revoke, timetolive, list and keep-alive, as in etcdctl."""
+"""The ``lease`` commands: grant, revoke, timetolive, list and keep-alive, as in etcdctl.
+
+Lease IDs are printed and accepted in hexadecimal.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The ``watch`` command: print the changes of keys, with etcdctl's output."""
+"""The ``watch`` command: print the changes of keys, with etcdctl's output.
+
+A child command gets the event's type, key and value in ``ETCD_WATCH_*`` variables, as double-quoted
+strings with Go's escape sequences. A variable that would exceed `VARIABLE_BYTES_MAX` is left unset.
+"""
 
 from __future__ import annotations
 

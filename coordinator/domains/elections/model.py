@@ -2,6 +2,9 @@
 
 Leadership is a grant with a value: see `coordinator.state.grants.queue` for its records and rules.
 The holder is the leader, the waiters are the candidates.
+
+A waiting candidate takes over in the revision in which the leader leaves, so observers see no
+``vacant`` change between the two leaders.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The commands that change a job, as the state machine applies them. Pure."""
+"""The commands that change a job, as the state machine applies them. Pure.
+
+An outcome can outlive its ``expire_after_ms``, because a change of the cluster's leader restarts
+the timer.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 No client ever holds such a lock, so it needs no session, ticket or token: the entry that writes
 also checks that the lock has neither a holder nor a waiter.
+
+The SDK uses this single request only for a transaction without key ranges or nested transactions.
+For any other, it acquires and releases the lock separately.
 """
 
 from __future__ import annotations

@@ -9,6 +9,9 @@ still start on time.
 
 Each run goes to the worker that has waited longest, or to the next one if that worker does not
 respond. If the leader's clock is wrong, runs start at the wrong time, but never twice.
+
+If the leader does not know a schedule's time zone, the schedule does not run, and ``coordctl
+doctor`` reports the problem.
 """
 
 from __future__ import annotations

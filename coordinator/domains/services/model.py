@@ -298,6 +298,8 @@ def parse_version(text: str) -> Version | None:
 def version_filter(text: str) -> Callable[[str], bool]:
     """Build the predicate of a version filter.
 
+    A version that cannot be parsed, such as ``latest``, fails every comparison.
+
     Args:
         text: Empty for any version; a list of comparisons such as ``>=2,<3`` that must all
             hold; or one version, which must be equal letter by letter.

@@ -8,6 +8,9 @@
 
 A topic remembers a limited number of ids, for a limited time. As with the age of messages, that
 time is measured without a clock, as `TICKS` ticks of a timer.
+
+An id is still remembered after retention has deleted its message. Deleting the topic clears its
+ids.
 """
 
 from __future__ import annotations

@@ -17,6 +17,9 @@ enough for it, and for the waiters ahead of it, once all who can proceed have re
 hold. A wait with a timeout ends by itself, so no cycle passes through it. The search runs inside an
 entry, so it reads a bounded number of records; it assumes that waiters it does not reach can
 proceed.
+
+The cluster does not know about a client's ``asyncio.timeout()``, so a wait that is limited only in
+that way can still be refused.
 """
 
 from __future__ import annotations

@@ -86,7 +86,18 @@ class Account(Counter):
         return allowance_of(self.byte_limit)
 
     def is_allowance_used(self, title: str, added_bytes: int = 0) -> bool:
-        """Return whether the overhead of a kind, with some more of it, must not grow."""
+        """Return whether the overhead of a kind, with some more of it, must not grow.
+
+        A kind whose overhead must not grow is restricted as follows:
+
+        * New instances are rejected, and status reasons are truncated to 80 characters.
+        * New topics are rejected.
+        * A consumer group delivers one batch at a time, and pauses new messages while redeliveries
+          are waiting. Without ``hold``, it also drops messages that wait to become dead letters.
+        * No dead letters are added.
+        * Each new run of a schedule replaces the earlier runs.
+        * No job starts.
+        """
         counter, allowance = self.kinds.get(title, Counter()), self.allowance_bytes
         return (
             self.overhead_bytes + added_bytes >= allowance

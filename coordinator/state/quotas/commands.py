@@ -1,6 +1,8 @@
 """Setting and removing quotas, as the state machine applies it. Pure.
 
 The commands only write a record; the accounts follow it when the entry commits.
+
+Adding or removing a prefix quota delays other writes while the keys under the prefix are counted.
 """
 
 from __future__ import annotations

@@ -14,6 +14,17 @@ limits that were not set with ``resize``.
 An object's bytes include its parts: an instance's probe options, a group's header filter, a latch's
 arrivals and a discovery token's members. A delayed message counts at the size it will have when
 published.
+
+Each of the following counts as one object:
+
+* A permanent service instance.
+* A topic, a retained or delayed message, a consumer group or a dead letter.
+* A schedule, a job's last outcome, a latch or a discovery token.
+* A semaphore or rate limit that was set with ``resize``.
+* A configuration document, or a key under a prefix that has a quota.
+
+The ids that topics remember for deduplication, and the archived versions of configuration
+documents, count as bytes but not as objects.
 """
 
 from __future__ import annotations

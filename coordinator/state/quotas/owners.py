@@ -1,4 +1,8 @@
-"""Finds the owners of a record: its namespace, and the key prefixes with a quota. Pure."""
+"""Finds the owners of a record: its namespace, and the key prefixes with a quota. Pure.
+
+If a key matches several prefixes that belong to namespaces, such as ``shop/`` and ``shop/eu/``, it
+counts toward the namespace of the longest one.
+"""
 
 from __future__ import annotations
 

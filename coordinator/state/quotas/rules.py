@@ -22,7 +22,10 @@ def may_see_namespace(rights: Rights, namespace: str) -> bool:
 
 
 def may_see_prefix(rights: Rights, prefix: str, namespace: str) -> bool:
-    """Return whether the usage of a prefix may be read, given the namespace that it belongs to."""
+    """Return whether the usage of a prefix may be read, given the namespace that it belongs to.
+
+    Anyone who may read all keys under the prefix may also read its usage.
+    """
     return may_see_namespace(rights, namespace) or rights.may_read(*records.range_of(prefix))
 
 

@@ -1,4 +1,9 @@
-"""Health checks: functions of the program that report whether it can do its work."""
+"""Health checks: functions of the program that report whether it can do its work.
+
+The ``failures`` count does not apply to the check that runs when an instance registers. If that
+check fails, the instance is ``critical`` at once. If the very next check passes, the instance also
+recovers at once.
+"""
 
 from __future__ import annotations
 

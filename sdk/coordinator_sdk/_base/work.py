@@ -1,4 +1,8 @@
-"""Validate and call the functions that users pass in: jobs, schedules, handlers, callbacks."""
+"""Validate and call the functions that users pass in: jobs, schedules, handlers, callbacks.
+
+If a function that runs in a thread calls ``sys.exit()``, the call succeeds with status 0 and fails
+with any other status.
+"""
 
 from __future__ import annotations
 

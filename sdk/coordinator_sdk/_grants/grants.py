@@ -3,6 +3,9 @@
 Locks, permits and leaderships are all a `Grant`; each subclass adds its requests and its public
 methods. The *caller* of a grant is the task, or the `ThreadCaller`, that acquires it; its *body*
 is the code inside the ``with``.
+
+Leaving a grant's block waits up to `LEAVE_SECONDS` for the cluster to confirm the release. After
+that, the release is retried in the background, and no error is raised.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""One source of background work: a consumer, a schedule, a request server or a job."""
+"""One source of background work: a consumer, a schedule, a request server or a job.
+
+A handler can close its own worker without a deadlock, because closing does not wait for the handler
+that calls it.
+"""
 
 from __future__ import annotations
 

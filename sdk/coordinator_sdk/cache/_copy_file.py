@@ -2,6 +2,8 @@
 
 Each scope has one file. It is replaced atomically, so that processes may share it, and has a
 digest: a file that is damaged or has another format is ignored, and replaced by the next write.
+
+The file contains the cached values, so only its owner can read it.
 """
 
 from __future__ import annotations

@@ -7,6 +7,11 @@ Pure.
 
 A version that was written directly to the document's key is archived by the SDK's next change,
 unless it is compacted first. If several such versions do not all fit, the oldest are omitted.
+
+The archive does not record authors or times. A version is not archived if its copy would exceed the
+request size limit or a quota, or if the caller may not write the archive's keys. With the default
+request size limit, documents above about 750 kB are too large to archive. If the cluster stores its
+log in PostgreSQL or etcd, the threshold is about 450 kB.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""A consumer of a group: it fetches messages in batches and hands them to readers."""
+"""A consumer of a group: it fetches messages in batches and hands them to readers.
+
+If the cluster is down for longer than a consumer's TTL, its running handlers are cancelled. Their
+messages are delivered again without using a try, unless the consumer exits during the outage.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,11 @@
 
 A call with a timeout of 0 sends its own request, and does not queue behind local tasks. If the
 cluster is unreachable, its ``retry_after`` is based on the refill rate alone.
+
+A call with a positive timeout waits for at least `TIMEOUT_SECONDS_MIN`. It then asks the cluster
+one last time, which can take that long again.
+
+If the process crashes, the unused units of its batches are not returned to the bucket.
 """
 
 from __future__ import annotations

@@ -14,7 +14,10 @@ CONFIG_ROOT: Final = "config/"
 
 
 def folder_name(namespace: str) -> str:
-    """Return a namespace as one part of a key, with a final slash; none is a prefix of another."""
+    """Return a namespace as one part of a key, with a final slash; none is a prefix of another.
+
+    Any ``/`` or ``%`` in the name is percent-encoded.
+    """
     return namespace.replace("%", "%25").replace("/", "%2F") + "/"
 
 

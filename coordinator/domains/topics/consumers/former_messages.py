@@ -2,6 +2,9 @@
 
 A request for a group is authorized by its current patterns, which say nothing about these messages.
 Whether it is allowed never depends on the messages themselves, which its sender may not read.
+
+To transfer a group to another team, change its pattern to that team's topics, and then rewind the
+group. After the rewind, the new team needs no permission on the old topics.
 """
 
 from __future__ import annotations

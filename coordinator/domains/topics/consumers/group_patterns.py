@@ -8,6 +8,8 @@ abandoned one becomes *dormant*: its messages wait for it, but no longer block o
 ordering value. It is removed after a day, and its cursors stay.
 
 Ordering covers a pattern from the time that its first consumer joins.
+
+A pattern becomes dormant within 45 seconds after its last consumer has left.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Removes the acknowledged messages of work queues when a quota runs out. Pure."""
+"""Removes the acknowledged messages of work queues when a quota runs out. Pure.
+
+A message stays if another group with ``hold`` has yet to handle it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Selects the messages of a new batch, from format 6 on. Pure."""
+"""Selects the messages of a new batch, from format 6 on. Pure.
+
+A message gets its ordering value when it is first taken. A change of ``ordered_by`` therefore
+applies to the messages that the group has not fetched yet.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """The stored retention rules, and which of them applies to a topic. Pure.
 
 One record, ``(ns, topics, rules, "")``, lists the rules of a namespace in order of precedence.
+
+Patterns are compared part by part from the left. A literal part takes precedence over ``*``, which
+takes precedence over ``>``.
 """
 
 from __future__ import annotations

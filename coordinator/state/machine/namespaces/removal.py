@@ -11,6 +11,16 @@ So a removal needs no client, and continues under every leader. Its steps are:
 
 Between slices a domain's records are incomplete, so the namespace is *frozen*: commands in it are
 refused, and its timers and lease hooks do nothing. Sessions stay, since they may serve others.
+
+Applications that still use the namespace see these effects:
+
+* Changing objects, consuming messages and waiting for a latch raise `NotFound`.
+* Holders, leaders and running jobs get `LockLost`, `LeadershipLost` or `JobLost`.
+* Waiting for a lock, a permit or leadership raises `AcquireTimeout`.
+* Releasing and resigning raise `NotHeld`.
+* A registration's ``gone`` event is set.
+* Watches of keys and services report deletions.
+* Other streams end with `PermissionDenied` once the roles are deleted.
 """
 
 from __future__ import annotations
