@@ -1,4 +1,8 @@
-"""Read a password or a confirmation from the terminal or from standard input."""
+"""Read a password or a confirmation from the terminal or from standard input.
+
+Without a terminal, each prompt reads one line. A command that sets a password, such as ``user
+passwd``, reads the new password first, and then the password with which it logs in.
+"""
 
 from __future__ import annotations
 

@@ -386,6 +386,8 @@ def _tune_allocator() -> None:
 
     By default glibc raises its mmap threshold when large blocks are freed. Partial requests from
     clients would then leave it holding many times the memory that is in use.
+
+    Small freed blocks are still kept for reuse, so memory usage can stay high after a peak.
     """
     with contextlib.suppress(OSError, AttributeError):
         ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)

@@ -4,6 +4,9 @@ A move costs the client and its new member far more than a renewal. If moves que
 behind them and sessions expire, whereas a client that stays here a little longer loses nothing.
 
 Every greeting goes through the log, so this member sees when a client has arrived elsewhere.
+
+The batches take up to 7 s, or up to 42 s on busy machines. The SDKs resend unanswered calls at the
+new member, except signals and topic requests, which fail.
 """
 
 from __future__ import annotations

@@ -69,7 +69,11 @@ async def list_all(context: Context) -> None:
 
 
 async def add_one(context: Context) -> None:
-    """Add a member, and print how to start it."""
+    """Add a member, and print how to start it.
+
+    ``--learner=false`` adds a voter at once. This is risky, because the cluster counts the new
+    member as a failed voter until it has started.
+    """
     if len(context.args) > 1:
         hint = "".join(f", did you mean --peer-urls={url}" for url in context.args if "/" in url)
         raise UsageError(f"too many arguments{hint}")

@@ -70,7 +70,10 @@ class Reports:
             _internal.set_failure(self._served, "application", next(filter(None, failures), ""))
 
     def _describe(self, options: dict[str, Any]) -> None:
-        """Add the application's arguments to the flags, which take precedence."""
+        """Add the application's arguments to the flags, which take precedence.
+
+        A flag that has its default value counts as not given.
+        """
         if options == self._options:
             return
         self._options, flags = options, self._flags

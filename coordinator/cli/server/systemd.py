@@ -1,4 +1,8 @@
-"""Report readiness and status to systemd, as sd_notify(3) describes; does nothing without it."""
+"""Report readiness and status to systemd, as sd_notify(3) describes; does nothing without it.
+
+This supports ``Type=notify`` and ``WatchdogSec=``. While a starting member waits for others, it
+extends systemd's start timeout, and ``systemctl status`` shows which members are missing.
+"""
 
 from __future__ import annotations
 

@@ -138,6 +138,8 @@ class LockQueue(GrantQueue):
     def share(self, txn: DomainTxn, request: Claim) -> TicketState:
         """Downgrade an exclusive lock to shared; its holder gets a new token.
 
+        This cancels any pending hand-over of the lock.
+
         Raises:
             NotHeld: The caller does not hold it with this token.
         """

@@ -60,6 +60,7 @@ def reset_for_restore(
     Every session ends, and with it every lock, candidacy, place in a queue and registration. All
     clients, request ids and logins are forgotten. Keys, topics, users, roles, API keys and plain
     leases stay; the first leader gives the leases their full TTL. All history is compacted.
+    Retries of requests from before the restore get ``outcome_unknown``.
 
     Args:
         machine: The state, complete: no entry is half applied.

@@ -10,6 +10,9 @@ restarted member gets its clients back. docs/adr/0030 has the reasons.
 A client does not move while it listens for signals or serves requests, because those are not
 stored. If calls stay in flight, it tries again a minute later. Returning through a load balancer
 can take a few minutes, because the balancer may choose the current member.
+
+A move loses no call, message or place in a queue. As after any reconnection, a watch can raise
+`Compacted` if the history was compacted up to a revision that is less than 10 seconds old.
 """
 
 from __future__ import annotations

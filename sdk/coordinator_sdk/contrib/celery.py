@@ -3,6 +3,8 @@
 Start it on as many hosts as you like::
 
     celery -A shop beat -S coordinator
+
+It also works inside a worker that is started with ``celery worker -B``.
 """
 
 from __future__ import annotations
