@@ -128,9 +128,6 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     "docs/howto/upgrade.md": (
         (rf"^\| {FORMAT} \| [^|]+ \| ", "[Widgets](../reference/widgets.md), "),
     ),
-    "docs/dashboard.md": (
-        (r"^\| Topics \|.*\n", "| Widgets | all of them, and who changed them | | yes |\n"),
-    ),
     "CHANGELOG.md": (
         (
             r"\A(?:.*\n)*?## \d(?:.*\n)*?(?=\n## )",

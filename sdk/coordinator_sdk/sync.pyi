@@ -2291,6 +2291,9 @@ class Services:
         could not connect, or if the connection broke and its method is safe. A request that was
         sent and timed out is not retried. Other hosts are called as usual.
 
+        Clients of the ``httpx2`` package accept the transport too. It is annotated as an `httpx`
+        transport, so a type checker then requires ``typing.cast``.
+
         Args:
             zone: The zone of this process; instances in it are preferred.
             disk: A folder in which to store the instances, so that the process can start while the
