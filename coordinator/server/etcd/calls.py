@@ -197,10 +197,15 @@ def status_for(error: BaseException, path: str) -> StatusError:
 def require_leader(node: Node) -> None:
     """Refuse a call with the ``hasleader`` header while this member has no leader.
 
+    A quick election does not count. Followers forget a killed leader at once, which is just when
+    its clients reconnect to them. In etcd, followers accept those calls because they keep their
+    leader until the election timeout. Refusing them would make the Kubernetes API server discard
+    its watch cache.
+
     Raises:
-        StatusError: The member knows no leader, or has lost contact with the quorum.
+        StatusError: The member has had no leader, or no quorum, for longer than an election takes.
     """
-    if not node.replica.standing.lead or node.cluster.leader_watch.is_leaderless:
+    if node.cluster.leader_watch.is_leaderless:
         raise etcd_error(NO_LEADER)
 
 

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from websockets.asyncio.client import connect
 
+from tests.replica.raw import raw_of
 from tests.server.etcd.client import Refused, connected
 from tests.support.cluster import together
 from tests.support.waiting import until
@@ -64,6 +65,29 @@ async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> 
             stream = grpc.stream("/etcdserverpb.Watch/Watch", NEEDS)
             stream.send(create_request={"key": b"a"})
             assert (await stream.receive()).created
+
+
+async def test_hasleader_calls_are_accepted_during_a_failover(tmp_path: Path) -> None:
+    """The clients of a killed leader reconnect while the followers are electing its successor."""
+    async with together(tmp_path, election_timeout=2000) as cluster, asyncio.timeout(30):
+        leader = cluster.members[cluster.leader()]
+        name = cluster.follower()
+        member = cluster.members[name]
+        cluster.cut_off(name)  # The election cannot end until the network heals.
+        raw_of(member.node.replica).forget_leader()
+        await until(lambda: not member.node.replica.standing.lead)
+        async with connected(member.port) as grpc, connected(leader.port) as writer:
+            stream = grpc.stream("/etcdserverpb.Watch/Watch", NEEDS)
+            stream.send(create_request={"key": b"a"})
+            assert (await stream.receive()).created
+            read = {"key": "YQ==", "serializable": True}
+            headers = [("grpc-metadata-hasleader", "true")]
+            assert (await member.request("POST", "/v3/kv/range", read, headers)).status == 200
+            assert not member.node.replica.standing.lead
+
+            cluster.switchboard.heal_all()
+            await writer.call(PUT, key=b"a", value=b"1")
+            assert (await stream.receive()).events[0].kv.value == b"1"
 
 
 async def test_changes_wait_for_a_leader(tmp_path: Path) -> None:
