@@ -1,10 +1,12 @@
 """The consensus core: one member of a Raft group, without clock, network, disk or randomness.
 
-It follows "Consensus: Bridging Theory and Practice" (Ongaro, 2014; "the Raft thesis") in the form
-etcd has given it, message for message. It may import `coordinator.wire.raft` and nothing else of
-the project. Everything is bounded: the window of every follower in messages and bytes, the
-uncommitted tail, the committed entries handed out, the reads waiting. The output between two calls
-to `ready` is bounded by the input.
+It is derived from etcd-io/raft (Copyright 2015 The etcd Authors, Apache-2.0; see NOTICE), which
+implements "Consensus: Bridging Theory and Practice" (Ongaro, 2014; "the Raft thesis").
+
+The package may import `coordinator.wire.raft` and nothing else of the project. Everything is
+bounded: the window of every follower in messages and bytes, the uncommitted tail, the committed
+entries handed out, the reads waiting. The output between two calls to `ready` is bounded by the
+input.
 
 The caller's part
 -----------------

@@ -99,6 +99,13 @@ def test_the_wheel_builds_without_dashboard_and_manual(
     assert pages == {"coordinator/_dashboards/plain/index.html"}
 
 
+def test_the_server_distributions_credit_the_etcd_authors(wheels: dict[str, Path]) -> None:
+    """The wheel is built from the source archive, so both contain the notice."""
+    with zipfile.ZipFile(wheels["coordinator_server"]) as wheel:
+        (notice,) = (name for name in wheel.namelist() if name.endswith("/licenses/NOTICE"))
+        assert b"The etcd Authors" in wheel.read(notice)
+
+
 def test_the_sdk_depends_only_on_msgspec_and_websockets(wheels: dict[str, Path]) -> None:
     """Apart from its extras, the SDK depends only on msgspec and websockets."""
     wheel = zipfile.ZipFile(wheels["coordinator_sdk"])
