@@ -24,6 +24,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+_POLL_SECONDS = 0.25
+"""How long ``gevent.wait()`` may go on after a client has become idle."""
+
 
 def library() -> Any:
     """Return the package that has replaced threads, gevent or eventlet; None if neither has."""
@@ -107,6 +110,16 @@ class Hub(ABC):
         """Tell the scheduler to expect `spawn`, until the returned function is called."""
         return lambda: None
 
+    def keep_alive_while(self, is_needed: Callable[[], bool]) -> None:
+        """Keep the scheduler from running out of work, until ``is_needed`` returns False."""
+
+        def poll() -> None:
+            library().sleep(_POLL_SECONDS)
+            while is_needed():
+                library().sleep(_POLL_SECONDS)
+
+        self.spawn(poll)
+
     def _call(self, function: Callable[[], object]) -> None:
         if self.pid == os.getpid():  # Unlike threads, greenlets survive a fork.
             function()
@@ -181,11 +194,11 @@ class Wakeup:
         self._lock = threading.Lock() if self._can_yield else native_lock()
         self._lock.acquire()
 
-    def acquire(self, *, timeout: float = -1) -> None:
-        """Wait for `release`, while other greenlets run."""
+    def acquire(self, *, timeout: float = -1) -> bool:
+        """Wait for `release` while other greenlets run, and return whether it came in time."""
         let_end = self._hub.keep_alive()
         try:
-            self._lock.acquire(timeout=timeout)
+            return self._lock.acquire(timeout=timeout)
         finally:
             let_end()
 

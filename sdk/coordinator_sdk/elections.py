@@ -199,7 +199,7 @@ class Elections(HandsOver[ElectionInfo]):
             value: The value to proclaim once elected.
             timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
             ttl: Seconds after which the cluster replaces an unresponsive leader.
-            owner: Name of the candidate within the session; by default unique to this object.
+            owner: Name of the candidate within the session; by default unique to each campaign.
             session: The session that holds it; by default the client's shared session for ``ttl``.
             check: A health check, as in `Services.register`. The campaign starts only once the
                 check passes, and leadership is lost when it fails.

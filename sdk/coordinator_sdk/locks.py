@@ -11,13 +11,15 @@ from msgspec.structs import replace
 from ._base.decorators import remembers_factory, wrap_in_async_with
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
-from ._grants.callers import encloses
+from ._grants.callers import encloses, waits_for
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
+from ._grants.lost_locks import Loss, LostEvent
 from ._grants.time_limit import check_time_limit
 from .errors import (
     AcquireTimeout,
     Conflict,
+    ConnectFailed,
     ConnectionLost,
     CoordinatorError,
     InvalidRequest,
@@ -64,6 +66,8 @@ if TYPE_CHECKING:
 
     from ._base.arguments import Duration
     from ._base.health import Check
+    from ._grants.cancel_on_loss import Body, ThreadBody
+    from ._grants.time_limit import Countdown
     from .ops import Op
     from .protocol.kv import Compare, Guard, TxnResult
     from .protocol.requests import ChangeRequest
@@ -82,6 +86,17 @@ class _ConnectionOrSessionLost(ConnectionLost, SessionLost, code=""):
     """The cluster did not answer a single attempt to acquire.
 
     An outage ends either the attempt or its session first, so programs catch either error.
+    """
+
+
+class _NeverConnected(ConnectFailed, _ConnectionOrSessionLost, code=""):
+    """A single attempt to acquire could not connect; it can be caught like any other outage."""
+
+
+class _LostAndInUse(LockLost, WouldDeadlock, code=""):
+    """A reentrant lock object was acquired again inside its own lost block.
+
+    Other lock objects raise `WouldDeadlock` there, so programs catch either error.
     """
 
 
@@ -130,6 +145,10 @@ class _Acquirable(Grant):
             if self._is_unanswered:
                 raise self._unanswered_error() from error
             return False
+        except ConnectFailed as error:
+            raise _NeverConnected(error.message, **error.details) from error.__cause__
+        except LockLost:  # An enclosing block has lost it.
+            raise
         except SessionLost as error:
             if self._session is not None and self._session.is_ended:  # This is no outage.
                 raise
@@ -157,15 +176,11 @@ class _Acquirable(Grant):
             InvalidRequest: ``time_limit`` is not a positive duration.
         """
         seconds = None if time_limit is None else check_time_limit(time_limit)
-        holders = self._objects_of_grant()
-        for holder in holders:
-            holder.check()
-        for holder in holders:
-            holder._set_countdown(seconds or holder._time_limit)
+        self.check()
+        self._extend(seconds)
 
-    def _objects_of_grant(self) -> Sequence[Grant]:
-        """Return the objects that use the same grant, including this one."""
-        return [self]
+    def _extend(self, seconds: float | None) -> None:
+        self._set_countdown(seconds or self._time_limit)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Decorate an asynchronous function so that each call acquires and releases it.
@@ -312,6 +327,9 @@ class Lock(_Acquirable, Replaceable):
                 # for this request. Other subclasses are errors of the transaction itself.
                 if type(error) not in (Conflict, UpgradeNeeded):
                     raise
+        return await self._run_guarded(txn, caller)
+
+    async def _run_guarded(self, txn: Txn, caller: object) -> TxnResult:
         await self._acquire(caller=caller)
         try:
             txn.guard = self.guard()
@@ -409,17 +427,24 @@ class ReentrantLock(Lock):
     The cluster sees one owner and one grant, that of the outermost object. The grant is released
     once there have been as many releases as acquisitions.
 
-    The time limit of a nested object applies to its own block, in addition to the outer limit, and
-    `Lock.extend` restarts both.
+    Each acquisition is a *level* with its own time limit, and the first limit to expire loses the
+    lock. `Lock.extend` sets the limit of its own level. It also extends the limits of the other
+    levels, but never shortens them.
+
+    Reentering a lock that has been lost raises `LockLost`.
     """
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._reentries = 0
         self._outer: ReentrantLock | None = None
         """The object whose grant this one borrows, if another one acquired the lock first."""
         self._nested: list[ReentrantLock] = []
         """The objects that borrow the grant of this one."""
+        self._enclosing_countdowns: list[Countdown | None] = []
+        """The time limits of this object's enclosing levels, one for each reentry."""
+        self._lost_event = LostEvent()
+        self.lost: asyncio.Event = self._lost_event
+        self._loss: Loss | None = None
 
     @property
     def asked_to_leave(self) -> LeaveRequest:
@@ -432,10 +457,12 @@ class ReentrantLock(Lock):
         Raises:
             WouldDeadlock: The caller holds it shared and now wants it exclusively, or it would
                 block the event loop of the task that holds it.
+            LockLost: The caller has lost it.
         """
         self._creation_site = None
         held = [grant for grant in self._held_by(caller) if self._overlaps(grant)]
         if not held or not isinstance(outer := held[-1], ReentrantLock):
+            self._refuse_lost_holder(caller)
             return False
         if not encloses(outer._caller, caller):
             raise WouldDeadlock(
@@ -445,38 +472,80 @@ class ReentrantLock(Lock):
             )
         if outer._is_shared_now and not self.shared:
             raise self._deadlock_error(outer)
-        if outer is not self and self._outer is not outer:
-            if self._state != FREE:
-                return False
+        is_borrowing = outer is not self and self._outer is not outer
+        if is_borrowing and (self._state != FREE or (self._blocks and self.reason_lost)):
+            return False
+        self._enclosing_countdowns.append(self._countdown)
+        self._countdown = None
+        if is_borrowing:
             self._outer, self._state = outer, HELD
             self._session, self._owner, self._token = outer._session, outer._owner, outer._token
-            self.lost.clear()
-            self.reason_lost = ""
+            self._forget_loss()
             outer._nested.append(self)
-            if self._time_limit is not None:
-                self._set_countdown(self._time_limit)
-        self._reentries += 1
+            self._set_countdown(self._time_limit)
         return True
+
+    def _refuse_lost_holder(self, caller: object) -> None:
+        """Raise `LockLost` if a new grant would validate writes that rest on a lost one."""
+        loss = self._sessions._lost_locks.get((hash(caller), self._namespace, self.name))
+        if loss is None or loss.holder != caller or not loss.forbids_reentry:
+            return
+        if waits_for(loss.holder, caller) and encloses(loss.holder, caller):
+            loss.is_noticed = True
+            raise (_LostAndInUse if self._blocks else LockLost)(
+                f"{self._full_name} was lost, so it cannot be reentered: {loss.reason}",
+                name=self.name,
+                reason=loss.reason,
+            )
+
+    def _forget_loss(self) -> None:
+        self._loss = self._lost_event.loss = None
+        self.lost.clear()
+        self.reason_lost = ""
+
+    def _reset(self) -> None:
+        self._forget_loss()
+        super()._reset()
 
     def _exit_nested(self) -> bool:
-        """Undo one re-entry, and return whether there was one."""
-        if not self._reentries:
+        """Undo one reentry, and return whether there was one."""
+        if not self._enclosing_countdowns:
             return False
-        self._reentries -= 1
-        if self._outer is not None and not self._reentries:
+        self._set_countdown(None)
+        self._countdown = self._enclosing_countdowns.pop()
+        if self._outer is not None and not self._enclosing_countdowns:
             self._outer._nested.remove(self)
-            self._detach()
-            self._token = 0
+            self._outer, self._state, self._token = None, FREE, 0
         return True
 
-    def _detach(self) -> None:
-        self._outer, self._state, self._reentries = None, FREE, 0
-        if self._countdown is not None:
-            self._set_countdown(None)
-
-    def _objects_of_grant(self) -> Sequence[Grant]:
+    def _objects_of_grant(self) -> list[ReentrantLock]:
+        """Return the objects that use the same grant, including this one."""
         outer = self._outer or self
         return [outer, *outer._nested]
+
+    def _countdowns(self) -> list[Countdown]:
+        """Return the running time limits of this object's levels."""
+        return [each for each in (*self._enclosing_countdowns, self._countdown) if each is not None]
+
+    def _expire_if_due(self) -> None:
+        for lock in self._objects_of_grant():
+            for countdown in lock._countdowns():
+                countdown.expire_if_due()
+
+    def _is_held(self) -> bool:
+        self._expire_if_due()
+        return super()._is_held()
+
+    def guard(self) -> Guard:
+        """Return the proof that it is held, for `KV.put` and other writes."""
+        self._expire_if_due()
+        return super().guard()
+
+    def _extend(self, seconds: float | None) -> None:
+        for lock in self._objects_of_grant():
+            for countdown in lock._countdowns():
+                countdown.postpone(seconds or lock._time_limit or 0.0)
+        super()._extend(seconds)
 
     def _give_up(self, reason: str) -> None:
         if self._outer is None:
@@ -485,16 +554,43 @@ class ReentrantLock(Lock):
             self._outer._give_up(reason)
 
     def _lose(self, reason: str) -> None:
-        super()._lose(reason)
-        self._reentries = 0
+        if self._state != HELD:
+            return
+        locks = self._objects_of_grant()
+        loss = Loss(self._caller, reason, blocks=sum(lock._blocks for lock in locks))
+        for lock in locks:
+            lock._loss = loss
+        # The caller itself refers to this object, so as a key it would keep the entry alive.
+        self._sessions._lost_locks[hash(self._caller), self._namespace, self.name] = loss
+        self._drop_levels()
         self._lose_nested(reason)
+        super()._lose(reason)
+        self._lost_event.loss = loss
 
     def _lose_nested(self, reason: str) -> None:
         nested, self._nested = self._nested, []
         for lock in nested:
-            lock._detach()
+            lock._drop_levels()
+            lock._outer, lock._state = None, FREE
             lock.reason_lost = reason
             lock.lost.set()
+            if lock._body is not None:
+                lock._body.cancel(f"{self._full_name} was lost: {reason}")
+
+    def _drop_levels(self) -> None:
+        for countdown in self._countdowns():
+            countdown.cancel()
+        self._enclosing_countdowns.clear()
+        self._countdown = None
+
+    async def _run_txn(self, txn: Txn, caller: object = None) -> TxnResult:
+        caller = caller or asyncio.current_task()
+        # The single request would succeed on a lock that its caller has lost without knowing it.
+        if any(map(self._overlaps, self._held_by(caller))):
+            return await self._run_guarded(txn, caller)
+        self._creation_site = None
+        self._refuse_lost_holder(caller)
+        return await super()._run_txn(txn, caller)
 
     async def share(self) -> None:
         """Downgrade an exclusive lock to a shared one; see `Lock.share`.
@@ -502,7 +598,7 @@ class ReentrantLock(Lock):
         Raises:
             WouldDeadlock: An enclosing body still needs it exclusively.
         """
-        if self._reentries or self._nested:
+        if self._enclosing_countdowns or self._nested:
             raise WouldDeadlock(
                 f"lock {self.name!r} was acquired more than once, and an enclosing block may "
                 "still need it exclusively: call share() in the outermost block",
@@ -523,22 +619,25 @@ class ReentrantLock(Lock):
         self._unregister_caller()
         return await super()._release(wait=wait)
 
-    async def _enter(self, caller: object) -> None:
-        await self._acquire(caller=caller)
-        if self._outer is None:
-            self._is_in_block = True
+    def _begin_block(self, caller: object, body: Body | ThreadBody) -> None:
+        self._blocks += 1
+        # Cancelling the outermost block also ends those inside it.
+        if all(lock._body is None for lock in self._objects_of_grant()):
+            self._body = body
 
-    async def _leave(self, *_: object) -> None:
+    def _end_block(self) -> bool:
+        if self._loss is not None:
+            self._loss.blocks -= 1
+        return super()._end_block()
+
+    async def _undo_acquire(self, *_: object) -> None:
         if not self._exit_nested():
-            await super()._leave()
-
-    async def __aenter__(self) -> Self:
-        if self._reenter(asyncio.current_task()):
-            return self
-        return await super().__aenter__()
+            await super()._undo_acquire()
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if not self._exit_nested():
+        if self._exit_nested():
+            self._end_block()
+        else:
             await super().__aexit__(kind, error, trace)
 
 
@@ -647,8 +746,8 @@ class Locks(HandsOver[LockInfo]):
             time_limit: Seconds from the grant until the lock is lost and passes on, even if its
                 holder is stuck; `Lock.extend` restarts it. By default there is no limit.
             ttl: Seconds after which the cluster releases the lock of an unresponsive client.
-            owner: Name of the owner within the session; by default unique to this object. On a
-                decorated function, the prefix of each call's owner.
+            owner: Name of the owner within the session; by default unique to each acquisition.
+                On a decorated function, the prefix of each call's owner.
             reason: Why the lock is needed; shown to operators.
             session: The session that holds it; by default the client's shared session for ``ttl``.
             check: A health check, as in `Services.register`. The lock is requested only once the

@@ -71,6 +71,22 @@ def _start_shared_server(config: pytest.Config) -> None:
     _redirect_clients(monkeypatch, server.url)
     for kind in ("CACERT", "CERT", "KEY"):
         monkeypatch.delenv(f"COORDINATOR_{kind}", raising=False)
+    config.pluginmanager.register(_SharedServerPlugin())
+
+
+class _SharedServerPlugin:
+    """Applies to every test, because a module-level client needs no fixture to use the server."""
+
+    @pytest.fixture(autouse=True)
+    def _coordinator_shared_server(self, request: pytest.FixtureRequest) -> Iterator[None]:
+        """Detect the test's leaks, and leave the server running for the next test."""
+        server = request.config.stash[_SHARED_SERVER]
+        with _detecting_leaks(request):
+            yield
+            if server.is_running:
+                server.resume()
+            else:
+                server.start()
 
 
 def _redirect_clients(monkeypatch: pytest.MonkeyPatch, url: str) -> None:
@@ -148,11 +164,18 @@ def _tracking(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, url: str
 ) -> Iterator[None]:
     """Point default clients at ``url``, without credentials, and track what they acquire."""
-    from .testing._holdings import Holdings
-
     # A module that this test imports first must not keep the address of a short-lived server.
     if _SHARED_SERVER not in request.config.stash:
         _redirect_clients(monkeypatch, url)
+    with _detecting_leaks(request):
+        yield
+
+
+@contextlib.contextmanager
+def _detecting_leaks(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Track what the test and its later fixtures acquire, and fail if they keep any of it."""
+    from .testing._holdings import Holdings
+
     stash = request.node.stash
     if _HOLDINGS in stash:  # another fixture of this test is tracking already
         yield

@@ -18,9 +18,9 @@ from ._base.arguments import Duration, check_seconds, check_ttl, to_milliseconds
 from ._base.work import Work, error_text
 from ._connection.clock import now
 from ._grants.grants import Grant
+from ._limited_work import run_limited
 from ._parts.listing import Grants
 from ._parts.part import WorkerPart
-from ._workers.slot import run_limited
 from ._workers.worker import Worker as _LifeCycle
 from .errors import (
     ClientClosed,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from weakref import WeakValueDictionary
 
 from ._base.arguments import Duration, check_ttl, to_milliseconds, to_seconds, to_str_dict
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping
 
     from ._grants.grants import Grant
+    from ._grants.lost_locks import Loss
     from .protocol.kv import LeaseRevokeResult
     from .protocol.requests import BaseRequest
 
@@ -78,6 +80,8 @@ class Session:
         self._is_closed = False
         self._moving: list[asyncio.Future[Any]] = []
         self._dependents: dict[Dependent, None] = {}
+        self._releases: dict[tuple[str, ...], set[asyncio.Future[None]]] = {}
+        """The unconfirmed releases of owners that the program has named, by grant and owner."""
         self._users = 0
         self._is_kept = False
         """Whether it stays open while unused, because the program may rely on it."""
@@ -340,6 +344,8 @@ class Sessions:
         self._retirements: set[asyncio.Task[None]] = set()
         self._live_sessions: dict[int, Session] = {}
         self.bodies: dict[object, list[Grant]] = {}
+        self._lost_locks: WeakValueDictionary[tuple[int, str, str], Loss] = WeakValueDictionary()
+        """The lost reentrant locks, by their holder's hash, namespace and name."""
         self.followed = 0
         self._next = None
 

@@ -79,7 +79,7 @@ from ._grants.grants import Held as _Held
 from ._workers import sigterm
 from ._workers.slot import CallerMark
 from ._workers.worker import grace_after
-from .errors import ClientClosed
+from .errors import ClientClosed, ConnectFailed
 from .groups import _shares
 from .kv._events import Event
 from .protocol.elections import ElectionChange
@@ -205,6 +205,10 @@ class Registration(OpenedWrapper[_services.Registration]):
     passing = blocking(_services.Registration.passing)
     deregister = closing(_services.Registration.deregister)
 
+    def _prepare(self) -> None:
+        super()._prepare()
+        self._portal.background().is_serving = True
+
 
 class _HeldWrapper(SyncWrapper[HeldT], Generic[HeldT]):
     """Wraps something that is held with a fencing token: a lock, permits, a leadership, a run."""
@@ -233,8 +237,18 @@ class _GrantWrapper(_HeldWrapper[GrantT], EnteredWrapper[GrantT], Generic[GrantT
 
     def _acquire(self, timeout: Duration | None) -> Self:
         take = partial(self._inner._acquire, timeout, current_caller())
-        self._portal.run(take, self._inner._leave)
+        self._portal.run(take, self._inner._undo_acquire)
         return self
+
+
+class _HeldAttribute(Attribute[bool]):
+    """The ``held`` attribute of a lock, which also records who has seen its loss."""
+
+    def _value(self, wrapper: SyncWrapper[Any]) -> bool:
+        is_held, inner = super()._value(wrapper), wrapper._inner
+        if not is_held and inner._limited_holder is not None and not wrapper._portal.is_closed:
+            wrapper._portal.run_now(partial(inner._note_loss_seen_by, current_caller()))
+        return is_held
 
 
 class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
@@ -242,6 +256,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
 
     release = blocking(_locks._Acquirable.release, must_finish=True)
     extend = blocking(_locks._Acquirable.extend)
+    held = _HeldAttribute(bool)
 
     @documented_like(_locks._Acquirable.acquire)
     def acquire(self, timeout: Duration | None = None) -> Self:
@@ -251,9 +266,11 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
     @documented_like(_locks._Acquirable.try_acquire)
     def try_acquire(self) -> bool:
         """See the asynchronous method."""
-        return self._portal.run(
-            partial(self._inner._try_acquire_for, current_caller()), self._inner._leave
-        )
+        attempt = partial(self._inner._try_acquire_for, current_caller())
+        try:
+            return self._portal.run(attempt, self._inner._undo_acquire)
+        except ConnectFailed as error:
+            raise _locks._NeverConnected(error.message, **error.details) from error.__cause__
 
     def __call__(self, function: FunctionT) -> FunctionT:
         """Decorate a function so that each call, in any thread, acquires and releases it."""
@@ -858,6 +875,10 @@ class Client(SyncWrapper[_client.Client]):
     namespace = Attribute(str)
     age = Attribute(float)
     cache = creating(_client.Client.cache, Cache)
+
+    def _read(self, name: str) -> Any:
+        self._portal.reconnect_after_fork()  # A worker's health check may read only `connected`.
+        return super()._read(name)
 
     @property
     @documented_like(_client.Client.leaderless)

@@ -2490,8 +2490,8 @@ class Locks:
             time_limit: Seconds from the grant until the lock is lost and passes on, even if its
                 holder is stuck; `Lock.extend` restarts it. By default there is no limit.
             ttl: Seconds after which the cluster releases the lock of an unresponsive client.
-            owner: Name of the owner within the session; by default unique to this object. On a
-                decorated function, the prefix of each call's owner.
+            owner: Name of the owner within the session; by default unique to each acquisition.
+                On a decorated function, the prefix of each call's owner.
             reason: Why the lock is needed; shown to operators.
             session: The session that holds it; by default the client's shared session for ``ttl``.
             check: A health check, as in `Services.register`. The lock is requested only once the
@@ -2697,7 +2697,7 @@ class Elections:
             value: The value to proclaim once elected.
             timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
             ttl: Seconds after which the cluster replaces an unresponsive leader.
-            owner: Name of the candidate within the session; by default unique to this object.
+            owner: Name of the candidate within the session; by default unique to each campaign.
             session: The session that holds it; by default the client's shared session for ``ttl``.
             check: A health check, as in `Services.register`. The campaign starts only once the
                 check passes, and leadership is lost when it fails.

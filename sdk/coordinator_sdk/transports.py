@@ -336,7 +336,6 @@ class _FollowedServices(ExplainsAttributes, Generic[Copy]):
         if failed_at >= asked_at:
             raise _lookup_error(service, reason)
         try:
-            # In a forked child, this connects the child's own client.
             cache = cast("Copy", self._client.cache(services=[service], disk=self._disk))
             picker = cast("Cache", cache)._call_picker(
                 service, self._keep_seconds, zone=self._zone, tags=self._tags, version=self._version

@@ -17,6 +17,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from .. import _green
+from .._base.waiting import SLICE_SECONDS
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
 from .native import NativeLoop, NativeThread
@@ -73,7 +74,8 @@ class Job(Generic[T]):
 
     def wait(self) -> None:
         """Wait for the outcome; runs in the calling thread."""
-        self._unanswered.acquire()
+        while not self._unanswered.acquire(timeout=SLICE_SECONDS):
+            pass  # An exception that another thread has set for this one is raised here.
 
     def begin(self, background: Background) -> None:
         """Start the work; runs in the loop."""
@@ -163,9 +165,14 @@ class Background:
         generation: Identifies the process that created it; a forked child has another one.
         jobs: The jobs that threads are waiting for.
         is_stopped: Whether the loop has stopped accepting work.
+        is_serving: Whether the client has been given a handler, a callback or a service instance.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, has_work: Callable[[], bool]) -> None:
+        """Create the thread; ``has_work`` returns whether the client holds anything right now."""
+        self._has_work = has_work
+        self._is_keeping_hub = False
+        self.is_serving = False
         self.generation = PROCESS.generation
         self.jobs: set[Job[Any]] = set()
         self.is_stopped = False
@@ -237,9 +244,17 @@ class Background:
     def _green_wakeup(self) -> _green.Wakeup:
         """Return what the calling greenlet waits for, and adopt the hub of the main thread."""
         if self.hub is None and not self.is_stopped and (hub := _green.current_hub()).is_main:
-            self._let_hub_end = hub.keep_alive()  # The program may wait for a handler's call.
             self.hub = hub
+        if self.hub is not None and not self._is_keeping_hub:
+            self._is_keeping_hub = True
+            self.hub.keep_alive_while(self._needs_hub)
         return _green.Wakeup()
+
+    def _needs_hub(self) -> bool:
+        """Return whether the client works for a program that may have nothing else to wait for."""
+        is_busy = bool(self.jobs) or self.is_serving or self._has_work() or self._is_any_in_use()
+        self._is_keeping_hub = is_busy and not (self.is_stopped or self.is_inherited)
+        return self._is_keeping_hub
 
     def _submit(self, job: Job[Any]) -> None:
         self.jobs.add(job)
@@ -300,8 +315,11 @@ class Background:
     def _tick(self) -> None:
         self._sweeper = None
         self.sweep()
-        if any(ref.is_in_use() for ref in list(self._cleanup_refs.values())):
+        if self._is_any_in_use():
             self.start_sweeping()
+
+    def _is_any_in_use(self) -> bool:
+        return any(ref.is_in_use() for ref in list(self._cleanup_refs.values()))
 
     def sweep(self) -> None:
         """Run the cleanups of collected objects; runs in the loop."""
@@ -347,6 +365,4 @@ class Background:
             loop.close()
             for job in list(self.jobs):
                 job.fail(closed_error())
-            if self.hub is not None:
-                self.hub.spawn(self._let_hub_end)
             self.ident = None

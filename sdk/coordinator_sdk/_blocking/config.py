@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar
 
 from .. import config as _config
+from .._base.waiting import wait_in_slices
 from .._connection.process import PROCESS
 from ..errors import ClientClosed, CoordinatorError
 from .with_blocks import OpenedWrapper
@@ -75,7 +76,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
             if resumption is new:
                 new.thread.start()
             if not resumption.has_waited and not resumption.stopped.is_set():
-                resumption.ended.wait(_FIRST_READ_SECONDS)
+                wait_in_slices(resumption.ended.wait, _FIRST_READ_SECONDS)
                 resumption.has_waited = True
         return self._wrapped
 
@@ -141,7 +142,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
             yield first.value
             resumption = self._resumptions.get(PROCESS.generation)
             if resumption is not None and not resumption.stopped.is_set():
-                resumption.ended.wait()
+                wait_in_slices(resumption.ended.wait)
             if self._generation != PROCESS.generation:  # The document was closed meanwhile.
                 return
             own = self._wrapped
@@ -175,6 +176,8 @@ def follow(portal: Portal, name: str, model: type[T], **options: Any) -> LiveCon
 
         async def open_it() -> _config.LiveConfig[T]:
             live = by_generation[PROCESS.generation] = await opening
+            if options.get("on_change") is not None:
+                portal.background().is_serving = True
             return live
 
         return open_it

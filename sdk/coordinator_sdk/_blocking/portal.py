@@ -1,11 +1,11 @@
 """Connect ordinary threads to an asynchronous client; handles forks and interpreter exit.
 
 Locks can be released in ``atexit`` handlers and ``__del__`` methods until the interpreter begins to
-shut down. A client that is garbage collected while open emits a `ResourceWarning`.
+shut down. A client that is garbage collected while open is closed, with a `ResourceWarning`.
 
 If a signal handler raises an exception, an interrupted ``acquire()`` or ``open()`` acquires
 nothing, an interrupted ``release()`` completes in the background, and an interrupted watch or
-subscription loses no item. A client that is left open is closed when it is garbage collected.
+subscription loses no item.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .. import _green
+from .._base.waiting import join_in_slices
 from .._base.work import TaskThread
 from .._connection.process import PROCESS
 from .._workers import sigterm
@@ -30,6 +31,7 @@ from .background import Background, ClientThread, closed_error
 from .native import NativeThread
 from .prefork import Takeover, is_multiprocessing_child
 from .unconnected import reminder
+from .uwsgi_options import warn_about_uwsgi_options
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -53,7 +55,7 @@ class Portal:
 
     Attributes:
         client: The asynchronous client of this process.
-        is_connected: Whether the client was connected; a child's client then connects, too.
+        is_connected: Whether the client was connected, in this process or before it was forked.
         is_closed: Whether it has been closed.
         is_entered: Whether a ``with`` will close it.
     """
@@ -69,16 +71,13 @@ class Portal:
         self.registrations: list[Callable[[Client], object]] = []
         """Functions that register schedules and handlers, for a child forked before connecting."""
         self._make = make
+        self._has_connected_here = False
         self._was_connect_called = False
         self._takeover: Takeover | None = None
         self._left_to_parent: list[Callable[[Client], object]] = []
 
     def renew_after_fork(self) -> None:
-        """Replace the client with a new one like it, if this process has been forked.
-
-        Raises:
-            ConnectFailed: No endpoint answered; the next use tries again.
-        """
+        """Replace the client with a new one like it, if this process has been forked."""
         if self.generation == PROCESS.generation:
             return
         with PROCESS.lock_of(self):
@@ -87,6 +86,7 @@ class Portal:
             if self._background is not None:
                 _inherited.append((self.client, self._background))
                 self._background = None
+            self._has_connected_here = False
             client = self._make()
             client._link.credentials.share_credential(self.client._link.credentials)
             if self.is_connected:
@@ -116,17 +116,17 @@ class Portal:
         return background
 
     def _start_thread(self, client: Client) -> None:
-        """Start the client's thread, or clean up; a forked child connects if its parent had."""
+        """Start the client's thread, or clean up. Its callers hold a lock, so it never waits."""
         if sys.is_finalizing():
             raise ClientClosed("the interpreter is shutting down: no more requests can be sent")
-        background = Background()
+        warn_about_uwsgi_options()
+        background = Background(partial(_has_work, client))
         try:
+            background.is_serving = bool(self.registrations)
             background.on_collected(self, partial(background.end, _closer_of(client)))
             background.thread.start()
             _close_at_exit_of_child()
             _open_portals.add(self)
-            if self.is_connected:
-                background.run(client.connect)
             self._background = background
         except BaseException as error:
             self._background = None
@@ -151,8 +151,18 @@ class Portal:
         self._on_connected()
         sigterm.update()
 
+    def reconnect_after_fork(self) -> None:
+        """Connect the client of a forked child, if its parent had connected."""
+        self.renew_after_fork()
+        if self.is_connected and not (self._has_connected_here or self.is_closed):
+            self._reach()
+
+    def _reach(self) -> None:
+        self.background().run(self.client._reach)
+        self._on_connected()
+
     def _on_connected(self) -> None:
-        self.is_connected = True
+        self.is_connected = self._has_connected_here = True
         reminder.forget(self)
         if self.registrations and not (self._was_connect_called or self._takeover):
             takeover = self._takeover = Takeover()
@@ -160,8 +170,11 @@ class Portal:
 
     def register(self, register: Callable[[Client], object]) -> None:
         """Register a handler or schedule with the client, and remember it for forked children."""
+        self.reconnect_after_fork()
         self.run_now(lambda: register(self.client))
         self.registrations.append(register)
+        if self._background is not None:
+            self._background.is_serving = True
         if self.is_connected:
             self._on_connected()
         else:
@@ -190,9 +203,8 @@ class Portal:
         The first call connects the client if necessary.
         """
         background = self.background()
-        if not self.is_connected:
-            background.run(self.client._reach)
-            self._on_connected()
+        if not self._has_connected_here:
+            self._reach()
         # Workers are created in the client's thread, which cannot install a signal handler.
         sigterm.update()
         return background.run(work, undo, must_finish=must_finish)
@@ -242,7 +254,7 @@ class Portal:
         if isinstance(background.thread, NativeThread):
             background.thread.join(within, may_yield=may_yield)
         else:
-            background.thread.join(within)
+            join_in_slices(background.thread, within)
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
         background = self._background
@@ -251,6 +263,14 @@ class Portal:
         background.end(_closer_of(self.client))
         if not self.is_entered:
             warn(f"unclosed {self.client!r}: use it in `with`, or close() it", ResourceWarning, 2)
+
+
+def _has_work(client: Client) -> bool:
+    """Return whether a client holds something, or reports events; any thread may ask."""
+    idle = {each.id for each in list(client.sessions._shared.values()) if not each._dependents}
+    return client._reporter.has_callback or not idle.issuperset(
+        list(client._link.renewals.by_lease)
+    )
 
 
 def _closer_of(client: Client) -> Callable[[], Coroutine[Any, Any, None]]:

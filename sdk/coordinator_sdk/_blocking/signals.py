@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from .. import signals as _signals
 from .._base.arguments import check_seconds
+from .._base.waiting import join_in_slices
 from .._base.work import check_handler, check_workers
 from .._workers import sigterm
 from .._workers.slot import CallerMark
@@ -134,6 +135,6 @@ def _run_workers(work: Callable[[], None], workers: int) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join()
+        join_in_slices(thread)
     if errors:
         raise errors[0]

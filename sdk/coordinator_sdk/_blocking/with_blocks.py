@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import operator
 import threading
-import weakref
 from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
@@ -211,7 +210,17 @@ class OpenedWithBlock(WithBlock):
     ) -> None:
         super().__init__(background, None, leave)
         self.exits = [self.exit(_leave)]
-        self._wrapper = weakref.ref(wrapper)
+        self._wrapper = background.on_collected(wrapper, self._forget_if_unused)
+
+    def _forget_if_unused(self) -> None:
+        """Stop tracking an object that was dropped without a ``with``; it stays open."""
+        if self.is_running() and not self.is_in_use():
+            self.forget()
+            self.exits.clear()
+
+    def forget(self) -> None:
+        super().forget()
+        self.background.cancel_cleanup(self._wrapper)
 
     def is_in_use(self) -> bool:
         return self.is_begun or not self.exits

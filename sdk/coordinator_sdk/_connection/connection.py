@@ -11,12 +11,12 @@ import logging
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..errors import ClientClosed, ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
-from ..protocol.cluster import ClusterMembers, HelloResult
+from ..protocol.cluster import STALL_DETECTION, ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from .authentication import Authentication
 from .calls import DISCARD, NO_RETRY, PendingCall, Sink, UncancellableSink, call_for, crash_error
 from .clock import now
-from .conversation import NEVER, Conversation
+from .conversation import NEVER, SLOW_CALL_SECONDS, Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import EventReporter, Outage
 from .framing import frame
@@ -343,6 +343,13 @@ class ClusterConnection(LoopBound):
         if self._socket is not None:
             self._socket.abort(error)
 
+    def on_silent(self, members: list[int]) -> None:
+        """Test the current member at once, if the cluster reports it as silent."""
+        if self.conversation.greeted and self.conversation.header.member in members:
+            self.heartbeat.suspect(now())
+            self._flush()
+            self.run_due()
+
     def _reconnect_to(self, endpoint: Endpoint) -> None:
         """Drop the connection, and connect to ``endpoint``, which may be the current one."""
         if self._socket is not None:
@@ -430,7 +437,14 @@ class ClusterConnection(LoopBound):
         """Move to another member, if there is one, when this one can't reach the cluster."""
         if self._leader_search.since:  # The leader search is already looking for one.
             return
-        is_stuck = self.conversation.stuck(at) or self.renewals.is_failing
+        serving_at = 0.0
+        if self.renewals and self.hello is not None and STALL_DETECTION in self.hello.features:
+            # While such a member renews leases, no other one would be faster. A move would risk
+            # the leases, because a greeting waits for a commit, as the slow call does.
+            serving_at = self.renewals.renewed_at
+            if self.conversation.has_slow_call(at):
+                self.renewals.renew_early(at, SLOW_CALL_SECONDS)
+        is_stuck = self.conversation.stuck(at, serving_at) or self.renewals.is_failing
         # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
         is_at_risk = self.renewals.is_about_to_fail(at)
         if is_stuck and self.conversation.is_forgotten:

@@ -69,6 +69,10 @@ STUCK_SECONDS = 4.0
 """How long a live member may leave a call unanswered before the client tries another: the member
 may be cut off from the rest. Doubled after each move."""
 STUCK_DOUBLINGS_MAX = 4
+STUCK_SECONDS_MAX = 64.0
+"""After this long, a call is stuck even at a member that is known to serve."""
+SLOW_CALL_SECONDS = STUCK_SECONDS / 2
+"""After this long, the client checks whether the member serves, before the call counts as stuck."""
 
 NEVER = float("inf")
 
@@ -243,6 +247,9 @@ class Conversation:
                 if stream is None:
                     sink.set_result(value)
                 else:
+                    if call.mode == READ and now - call.sent_at > STUCK_SECONDS / 2:
+                        # The member is working off a backlog, which a move would start again.
+                        self._unhindered_since = now
                     self._stream_answered(stream, item, value)
             elif isinstance(item, StreamItem):
                 self._stream_item(item)
@@ -659,12 +666,23 @@ class Conversation:
         """Record that the link is busy with a large message, which another member would restart."""
         self._unhindered_since = now
 
-    def stuck(self, now: float) -> bool:
-        """Whether the member has left calls unanswered for too long; counts a move for each."""
+    def has_slow_call(self, now: float) -> bool:
+        """Whether a call has been unanswered for `SLOW_CALL_SECONDS`."""
+        cutoff = now - SLOW_CALL_SECONDS
+        return any(one.mode != NO_RETRY and one.sent_at <= cutoff for one in self._calls.values())
+
+    def stuck(self, now: float, serving_at: float = 0.0) -> bool:
+        """Whether the member has left calls unanswered for too long; counts a move for each.
+
+        The wait restarts at ``serving_at``, when the member was last known to serve.
+        """
         is_stuck = False
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
-            if call.mode != NO_RETRY and now - max(call.sent_at, self._unhindered_since) >= limit:
+            waited = now - max(call.sent_at, self._unhindered_since)
+            if call.mode == NO_RETRY or waited < limit:
+                continue
+            if now - serving_at >= limit or waited >= STUCK_SECONDS_MAX:
                 call.moves += 1
                 is_stuck = True
         return is_stuck

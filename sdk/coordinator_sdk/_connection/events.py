@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterable, Mapping
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
@@ -128,15 +129,17 @@ class EventReporter:
         self._pending: deque[ClientEvent] = deque(maxlen=PENDING_EVENTS_MAX)
         self._callback_task: asyncio.Task[None] | None = None
 
+    @property
+    def has_callback(self) -> bool:
+        """Whether the program has passed ``on_event``."""
+        return self._on_event is not None
+
     def report(self, kind: EventKind, message: str, **facts: Any) -> None:
         """Log an event, and pass it on."""
         _log.log(LEVELS[kind], message, extra={"event": kind, **facts})
         event = ClientEvent(kind, message, facts)
         for telemetry in self.telemetry:
-            try:
-                telemetry.note(event)
-            except Exception:
-                _log.exception("recording telemetry failed")
+            call_telemetry(telemetry.note, event)
         if self._on_event is not None:
             self._schedule_callback(event)
 
@@ -166,6 +169,26 @@ class EventReporter:
                 await call_function(call, "coordinator-on-event")
             except Exception:
                 _log.exception("the on_event callback failed")
+
+
+def call_telemetry(function: Callable[..., object], *arguments: object) -> None:
+    """Call a function that records telemetry, and log its exception.
+
+    Under gevent or eventlet it runs later in a greenlet, because collectors use patched locks.
+    """
+    from .. import _green  # Most programs have no telemetry.
+
+    def call() -> None:
+        try:
+            function(*arguments)
+        except Exception:
+            _log.exception("recording telemetry failed")
+
+    hub = _green.program_hub()
+    if hub is None:
+        call()
+    else:
+        hub.spawn(partial(copy_context().run, call))
 
 
 def _is_telemetry_list(telemetry: Any) -> bool:

@@ -27,6 +27,8 @@ QUIET_SECONDS_MAX: Final = 5.0
 """How long a member may be silent before it is tested, and then again before it is left."""
 ANSWER_SECONDS: Final = 0.5
 """How long after a heartbeat a member may stay silent before it is pinged."""
+SUSPECT_SECONDS: Final = 0.25
+"""How long a member that the cluster reports as silent gets to answer a ping."""
 EARLY_SECONDS: Final = 0.01
 """How early a heartbeat may be sent, so that an imprecise timer need not fire twice."""
 
@@ -80,6 +82,11 @@ class Heartbeat:
         self.heard_at = at
         self._asked_at = 0.0
         self._leave_at = 0.0
+
+    def suspect(self, at: float) -> None:
+        """Ping the member with a short timeout, unless it is about to be given up anyway."""
+        if not self.is_unanswered(at + SUSPECT_SECONDS):
+            self._ping(at, SUSPECT_SECONDS)
 
     def send_due(self, at: float) -> bool:
         """Queue the heartbeat if it is due; return whether anything was queued."""

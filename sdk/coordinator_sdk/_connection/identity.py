@@ -257,6 +257,12 @@ class CredentialProvider:
         may_lag = isinstance(self._auth, Password) and not self.has_file_changed()
         return PASSWORD_FILE_SECONDS if may_lag else 0.0
 
+    def awaits_new_secret(self, error: CoordinatorError) -> bool:
+        """Whether a refusal may pass once the file or the function supplies another secret."""
+        if isinstance(error, Unauthenticated):
+            return self._is_rotatable
+        return self.rotation_pause(error) is not None
+
     @property
     def token(self) -> str:
         """The current token or API key; empty if there is none."""

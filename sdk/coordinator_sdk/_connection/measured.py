@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..errors import AcquireTimeout
 from ..protocol.tickets import GRANTED, TicketState
 from .connection import ClusterConnection
+from .events import Telemetry, call_telemetry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     """The callbacks for the end of an operation, which get its error."""
 
 T = TypeVar("T")
-
-_log = logging.getLogger("coordinator_sdk")
 
 
 class MeasuredConnection(ClusterConnection):
@@ -53,13 +51,28 @@ class MeasuredConnection(ClusterConnection):
 
     def _begin_operation(self, body: BaseRequest[Any]) -> EndCallbacks:
         operation = str(body.__struct_config__.tag)
-        ends: list[Callable[[BaseException | None], object]] = []
-        for telemetry in self.reporter.telemetry:
-            try:
-                ends.append(telemetry.begin(operation))
-            except Exception:
-                _log.exception("recording telemetry failed")
-        return ends
+        return [_Measurement(telemetry, operation).end for telemetry in self.reporter.telemetry]
+
+
+class _Measurement:
+    """Reports one operation to one collector.
+
+    In a greenlet, the collector's ``begin`` may yield and return after the operation has ended.
+    """
+
+    def __init__(self, telemetry: Telemetry, operation: str) -> None:
+        self._early_outcomes: list[BaseException | None] = []
+        self._on_end: Callable[[BaseException | None], object] = self._early_outcomes.append
+        call_telemetry(self._begin, telemetry, operation)
+
+    def _begin(self, telemetry: Telemetry, operation: str) -> None:
+        self._on_end = telemetry.begin(operation)
+        if self._early_outcomes:
+            self.end(self._early_outcomes.pop())
+
+    def end(self, error: BaseException | None) -> None:
+        """Report the outcome, as soon as ``begin`` has returned."""
+        self._on_end(error)
 
 
 def _answered(ends: EndCallbacks, answer: asyncio.Future[Any]) -> None:
@@ -75,7 +88,4 @@ def _answered(ends: EndCallbacks, answer: asyncio.Future[Any]) -> None:
 
 def _end(ends: EndCallbacks, error: BaseException | None) -> None:
     for end in ends:
-        try:
-            end(error)
-        except Exception:
-            _log.exception("recording telemetry failed")
+        call_telemetry(end, error)

@@ -37,9 +37,9 @@ class Process:
     """
 
     def __init__(self) -> None:
-        self._pid = os.getpid()
+        self._pid = self._reset_begun_in = os.getpid()
         self._generation = 0
-        self._fork_callbacks: list[Callable[[], None]] = []
+        self._fork_callbacks: list[Callable[[], object]] = []
         self._reset()
 
     @property
@@ -49,7 +49,7 @@ class Process:
             self.forked()
         return self._generation
 
-    def after_fork(self, callback: Callable[[], None]) -> None:
+    def after_fork(self, callback: Callable[[], object]) -> None:
         """Register a callback to run in every child, as soon as the fork is detected."""
         self._fork_callbacks.append(callback)
 
@@ -63,13 +63,17 @@ class Process:
     def forked(self) -> None:
         """Reset the state in the child: its locks may be held by threads that it does not have."""
         with _fork_lock:
-            if os.getpid() == self._pid:  # another thread was quicker
+            if os.getpid() == self._reset_begun_in:  # By another thread, or further up this stack.
                 return
-            self._pid = os.getpid()
-            self._reset()
-            for callback in self._fork_callbacks:
-                callback()
-            self._generation += 1
+            self._reset_begun_in = os.getpid()
+            try:
+                self._reset()
+                for callback in self._fork_callbacks:
+                    callback()
+            finally:
+                self._generation += 1
+                # This comes last, because threads that see it no longer wait for the lock.
+                self._pid = self._reset_begun_in
 
     def lock_of(self, portal: object) -> threading.RLock:
         """Return the lock under which a synchronous client's `Portal` starts its thread."""

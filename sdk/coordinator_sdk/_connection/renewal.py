@@ -108,12 +108,14 @@ class LeaseRenewals:
 
     Attributes:
         is_failing: Whether the last renewal on this connection failed.
+        renewed_at: When the last acknowledged renewal was sent.
         migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
             session. They cap the pause between connection attempts.
     """
 
     def __init__(self) -> None:
         self.is_failing: bool = False
+        self.renewed_at: float = 0.0
         self.migrating_ttls: dict[int, float] = {}
         self.by_lease: dict[int, Renewal] = {}
         self._connected = True
@@ -162,6 +164,13 @@ class LeaseRenewals:
                 batch.append(renewal.lease)
         return batch
 
+    def renew_early(self, now: float, interval: float) -> None:
+        """Make the leases due whose last renewal was sent at least ``interval`` seconds ago."""
+        for renewal in self.by_lease.values():
+            sent_at = renewal.next_at - renewal.ttl / 3
+            if now - sent_at >= interval:
+                renewal.next_at = min(renewal.next_at, now)
+
     def answered(self, leases: Sequence[int], ttls_ms: Sequence[int], sent_at: float) -> None:
         """Handle the answer to a renewal.
 
@@ -171,6 +180,7 @@ class LeaseRenewals:
             sent_at: When the batch was sent.
         """
         self.is_failing = False
+        self.renewed_at = max(self.renewed_at, sent_at)
         for lease, ttl_ms in zip(leases, ttls_ms, strict=False):
             renewal = self.by_lease.get(lease)
             if renewal is None:

@@ -1,7 +1,8 @@
 """Keep a second connection ready for failover, and spread the clients over the members.
 
 A fleet's TLS handshakes do not fit into one TTL. So a client that has run for a while opens a
-*standby* to another member, which only needs a greeting to become its connection.
+*standby* to another member, which only needs a greeting to become its connection. The cluster also
+reports silent members on it, so that the client need not wait for its own timeouts.
 
 Each client ranks its endpoints at random, starts with the best, and keeps the standby at the best
 one that it is not using. If that ranks above the current endpoint, the client moves there, so a
@@ -24,9 +25,9 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Protocol
 
 from ..errors import ConnectionLost, CoordinatorError, error_from_wire
 from ..protocol.auth import Reauthenticate
-from ..protocol.cluster import STANDBY, Hello, HelloResult
+from ..protocol.cluster import SILENT_MEMBERS, STANDBY, Hello, HelloResult, SilentMembers
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
-from ..protocol.frames import Failure, Result
+from ..protocol.frames import Failure, Result, Stream
 from .calls import log_crash
 from .connect_timeouts import ATTEMPT_SECONDS_MAX
 from .tls import handshake_limit
@@ -72,6 +73,9 @@ class Connection(Protocol):
     def move_to(self, endpoint: Endpoint) -> None:
         """Drop the connection, and connect to an endpoint."""
 
+    def on_silent(self, members: list[int]) -> None:
+        """Test the current member at once, if the cluster reports it as silent."""
+
     def wake(self) -> None:
         """Send the queued calls."""
 
@@ -101,7 +105,8 @@ class _StandbySocket:
             self._answer = asyncio.get_running_loop().create_future()
             token = self._connection.credentials.token
             proof: list[tuple[int, Struct]] = [(_PROOF_ID, Reauthenticate(token))] if token else []
-            hello = Hello(cluster=self._connection.conversation.cluster, features=[STANDBY])
+            cluster = self._connection.conversation.cluster
+            hello = Hello(cluster=cluster, features=[STANDBY, SILENT_MEMBERS])
             self.socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
         answer = self._answer
         outcomes: list[asyncio.Future[Any]] = [answer, self.socket.lost]
@@ -112,8 +117,11 @@ class _StandbySocket:
         answer = self._answer
         try:
             for item in MSGPACK.decode_frame(data)[1]:
+                if isinstance(item, Stream):
+                    report = MSGPACK.decode_value(item.item, SilentMembers)
+                    self._connection.on_silent(report.members)
                 if answer is None or answer.done():
-                    return
+                    continue
                 if isinstance(item, Result) and item.id == _HELLO_ID:
                     answer.set_result(Hello.decode_answer(item.result))
                 elif isinstance(item, Failure) and item.id == _HELLO_ID:

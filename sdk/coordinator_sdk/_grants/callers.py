@@ -55,12 +55,19 @@ class ThreadCaller:
         call: The future of the AnyIO call that it runs in, if any.
         task: The task that it runs in, if its thread has an event loop.
         stack: Where it has called the client.
+        thread: The ID of its thread.
     """
 
     flow: object
     call: weakref.ref[asyncio.Future[Any]] | None = field(default=None, compare=False)
     task: weakref.ref[asyncio.Task[Any]] | None = field(default=None, compare=False)
     stack: CallStack = field(default=CallStack((), may_be_pooled=False), compare=False)
+    # The function is looked up late, because gevent and eventlet replace it.
+    thread: int = field(default_factory=lambda: threading.get_ident(), compare=False)
+
+
+class _Flow:
+    """Stands for a thread or greenlet, and lives as long as that does."""
 
 
 def current_caller() -> ThreadCaller:
@@ -73,7 +80,7 @@ def current_caller() -> ThreadCaller:
         green = _green.library()
         owner = _thread if green is None else green.getcurrent()
         # Unlike a thread's id, this object is not reused once the thread has ended.
-        flow = vars(owner).setdefault("_coordinator_flow", object())
+        flow: object = weakref.ref(vars(owner).setdefault("_coordinator_flow", _Flow()))
     else:
         flow = call[:2] if isinstance(call, tuple) else weakref.ref(call)
     hash(flow)  # A weak reference can be hashed only while its referent lives, and then keeps that.
@@ -112,7 +119,7 @@ def encloses(holder: object, caller: object) -> bool:
 
 
 def has_ended(caller: object) -> bool:
-    """Return whether a caller is a task, or a call of a pool, that is known to have ended."""
+    """Return whether a caller is a task, thread or pooled call that is known to have ended."""
     if isinstance(caller, ThreadCaller):
         return isinstance(caller.flow, weakref.ref) and caller.flow() is None
     return isinstance(caller, asyncio.Task) and caller.done()

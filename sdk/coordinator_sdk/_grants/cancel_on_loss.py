@@ -1,39 +1,119 @@
-"""Cancels the body of a grant, a job's run or a received message when that is lost."""
+"""Stops the body of a grant, a job's run or a received message when that is lost.
+
+One cancellation is not enough. A library swallows it if its own timeout expires at the same moment,
+which is likely after the very pause that caused the loss. So a body is cancelled until it ends.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import logging
+import sys
+import traceback
 from typing import Any
+
+CLEANUP_SECONDS = 20.0
+"""How long a body may run after each cancellation."""
+
+_log = logging.getLogger("coordinator_sdk")
 
 
 class Body:
     """The code that a task runs from now until `end`, and that must not go on after a loss."""
 
-    __slots__ = ("_cancelling", "_is_cancelled", "_is_ended", "task")
+    __slots__ = ("_cancellations", "_cancelling", "_is_ended", "_timer", "task")
 
     def __init__(self, task: asyncio.Task[Any]) -> None:
         self.task = task
         self._cancelling = task.cancelling()  # Earlier cancellations do not concern the body.
-        self._is_cancelled = self._is_ended = False
+        self._cancellations = 0
+        self._is_ended = False
+        self._timer: asyncio.Handle | None = None
 
     def cancel(self, message: str) -> None:
-        """Cancel the body where it waits now or next; do nothing if it ends before it waits."""
-        if self._is_ended or self.task.done():
+        """Cancel the body where it waits now or next, and every `CLEANUP_SECONDS` until it ends."""
+        if self._is_ended or self._timer is not None or self.task.done():
             return
         if self.task is asyncio.current_task():
             # The body has noticed the loss itself. A task that cancels itself cannot take that
             # back before Python 3.13, so the cancellation could hit the code after the body.
-            self.task.get_loop().call_soon(self.cancel, message)
+            self._timer = self.task.get_loop().call_soon(self._cancel_task, message)
         else:
-            self._is_cancelled = True
-            self.task.cancel(message)
+            self._cancel_task(message)
+
+    def _cancel_task(self, message: str) -> None:
+        if self.task.done():
+            return
+        if self._cancellations == 1:
+            _report(message, "it is cancelled again", _stack_of(self.task))
+        self._cancellations += 1
+        self.task.cancel(message)
+        self._timer = self.task.get_loop().call_later(CLEANUP_SECONDS, self._cancel_task, message)
 
     def end(self) -> bool:
         """End the body, and return whether it was cancelled by a loss and by nothing else."""
         self._is_ended = True
-        return self._is_cancelled and self.task.uncancel() <= self._cancelling
+        if self._timer is None:
+            return False
+        self._timer.cancel()
+        # Code that swallowed a cancellation may have withdrawn it already.
+        for _ in range(min(self._cancellations, self.task.cancelling() - self._cancelling)):
+            self.task.uncancel()
+        return self._cancellations > 0 and not self.is_cancelled_outside
 
     @property
     def is_cancelled_outside(self) -> bool:
         """Whether something other than a loss has cancelled the task; valid after `end`."""
         return self.task.cancelling() > self._cancelling
+
+
+class ThreadBody:
+    """The body of a synchronous ``with``, which can be reported but not cancelled."""
+
+    __slots__ = ("_thread", "_timer")
+
+    def __init__(self, thread: int) -> None:
+        self._thread = thread
+        self._timer: asyncio.Handle | None = None
+
+    def cancel(self, message: str) -> None:
+        """Log an error unless the body ends within `CLEANUP_SECONDS`."""
+        if self._timer is not None:
+            return
+        with contextlib.suppress(RuntimeError):  # The client's event loop has ended.
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(CLEANUP_SECONDS, self._report_thread, message)
+
+    def _report_thread(self, message: str) -> None:
+        frame = sys._current_frames().get(self._thread)  # Greenlets are not listed.
+        stack = [] if frame is None else traceback.format_stack(frame)
+        _report(
+            message, "a thread cannot be cancelled, so it must check for the loss itself", stack
+        )
+
+    def end(self) -> bool:
+        """End the body, and return False, because it was never cancelled."""
+        if self._timer is not None:
+            self._timer.cancel()
+        return False
+
+
+def _stack_of(task: asyncio.Task[Any]) -> list[str]:
+    """Format the calls that a task is waiting in; `Task.get_stack` has only the outermost one."""
+    frames = []
+    call: Any = task.get_coro()
+    while frame := getattr(call, "cr_frame", None) or getattr(call, "gi_frame", None):
+        frames.append((frame, frame.f_lineno))
+        call = getattr(call, "cr_await", None) or getattr(call, "gi_yieldfrom", None)
+    return traceback.StackSummary.extract(frames).format()
+
+
+def _report(loss: str, consequence: str, stack: list[str]) -> None:
+    _log.error(
+        "%s. Its code is still running %g s later; %s.\n%s",
+        loss,
+        CLEANUP_SECONDS,
+        consequence,
+        "".join(stack).rstrip(),
+    )

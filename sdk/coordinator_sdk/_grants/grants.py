@@ -11,6 +11,7 @@ that, the release is retried in the background, and no error is raised.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from itertools import count
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
@@ -18,14 +19,14 @@ from msgspec.structs import replace
 
 from .._base.arguments import Duration, check_timeout, to_milliseconds
 from .._base.unused_warnings import WarnsIfUnused
-from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
-from .._connection.client_stream import ClientStream
+from .._connection.calls import LEAVE_SECONDS
 from .._connection.connection import now
 from .._connection.process import generator
 from .._parts.release_retry import release_in_background, send_release
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
 from ..errors import (
     AcquireTimeout,
+    ClientClosed,
     CoordinatorError,
     NotApplied,
     NotFound,
@@ -37,21 +38,19 @@ from ..errors import (
 )
 from ..protocol.cluster import GRANTS
 from ..protocol.kv import Guard
-from ..protocol.locks import LockTicket
 from ..protocol.tickets import _SDK_TICKET, GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, Session, session_or_ttl
-from .callers import has_ended, waits_for
-from .cancel_on_loss import Body
+from .callers import ThreadCaller, has_ended, waits_for
+from .cancel_on_loss import Body, ThreadBody
+from .ticket_stream import TicketStream
 from .time_limit import Countdown
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from msgspec import Raw
-
     from .._base.health import HealthCheck
     from .._parts.listing import Grants
-    from ..protocol.requests import BaseRequest, ChangeRequest, RepeatableRequest
+    from ..protocol.requests import ChangeRequest, RepeatableRequest
     from ..sessions import OpenSession
     from .handover import LeaveRequest
 
@@ -95,7 +94,7 @@ class Held:
         self._owner = owner
         self._token = 0
         self._session: Session | None = None
-        self._body: Body | None = None
+        self._body: Body | ThreadBody | None = None
 
     @property
     def _full_name(self) -> str:
@@ -110,6 +109,9 @@ class Held:
     @property
     def held(self) -> bool:
         """Whether it is certainly held at this moment."""
+        return self._is_held()
+
+    def _is_held(self) -> bool:
         session = self._session
         return (
             bool(self._token) and not self.lost.is_set() and session is not None and session.alive
@@ -130,7 +132,7 @@ class Held:
             SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
             NotHeld: It was never acquired, or has been released.
         """
-        if not self.held:
+        if not self._is_held():
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
 
     def guard(self) -> Guard:
@@ -187,8 +189,8 @@ class Grant(Held, WarnsIfUnused):
     _caller: object = None
     """The task or `ThreadCaller` whose ``with`` holds it."""
     _time_limit: float | None = None
-    _is_in_block = False
-    """Whether a ``with`` has acquired it and has not ended; a loss does not end it."""
+    _blocks = 0
+    """How many ``with`` blocks have entered it and have not ended; a loss does not end them."""
     _limited_holder: object = None
     """The caller that acquired it with a time limit, until it is released, even if too late."""
 
@@ -205,7 +207,6 @@ class Grant(Held, WarnsIfUnused):
         self._timeout = timeout
         self._session_or_ttl = session_or_ttl(session, ttl)
         self._given_owner = owner
-        self._serial = next(_serial)
 
         self._state = FREE
         self._is_unanswered = False
@@ -243,9 +244,22 @@ class Grant(Held, WarnsIfUnused):
     @property
     def held(self) -> bool:
         """Whether it is certainly held at this moment."""
+        if self._is_held():
+            return True
+        if self.lost.is_set() and self._limited_holder is not None:
+            with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
+                self._note_loss_seen_by(asyncio.current_task())
+        return False
+
+    def _is_held(self) -> bool:
         if (countdown := self._countdown) is not None:
             countdown.expire_if_due()
-        return self._state == HELD and super().held
+        return self._state == HELD and super()._is_held()
+
+    def _note_loss_seen_by(self, caller: object) -> None:
+        """Let others use this object: a holder that finds `held` false will not release it."""
+        if self._state == FREE and self._limited_holder == caller:
+            self._limited_holder = None
 
     # ------------------------------------------------------------- acquiring
 
@@ -280,7 +294,7 @@ class Grant(Held, WarnsIfUnused):
             if not session.alive:
                 self._stop_following(session)
                 if ticket.state == GRANTED:
-                    release_in_background(self._link, self._make_cancel())
+                    self._cancel_ticket()
                 raise SessionLost(f"the session was lost: {session.reason}")
             if ticket.state != GRANTED:
                 raise self._timeout_error(timeout, ticket.reason)
@@ -334,8 +348,10 @@ class Grant(Held, WarnsIfUnused):
             return []
         caller = caller or asyncio.current_task()
         taken = self._sessions.bodies.get(caller, ())
-        # Iterate over a copy, because `held` may notice a loss, which removes the grant.
-        return [grant for grant in taken[:] if grant.held and waits_for(grant._caller, caller)]
+        # Iterate over a copy, because `_is_held` may notice a loss, which removes the grant.
+        return [
+            grant for grant in taken[:] if grant._is_held() and waits_for(grant._caller, caller)
+        ]
 
     def _check_deadlock(self, timeout: float | None, caller: object) -> None:
         self._holds, self._blocked_by = [], None
@@ -358,8 +374,8 @@ class Grant(Held, WarnsIfUnused):
                 "object per task",
                 name=self.name,
             )
-        if self._limited_holder is not None and self._is_used_by_lost_holder(caller):
-            # The stuck holder would write with the new holder's token, and release its grant.
+        if (self._blocks or self._limited_holder) and self._is_used_by_lost_holder(caller):
+            # The earlier holder would write with the new holder's token, and release its grant.
             raise WouldDeadlock(
                 f"{self._full_name} was lost by a holder that has not released this object: create "
                 "one object per task",
@@ -371,7 +387,7 @@ class Grant(Held, WarnsIfUnused):
         holder = self._limited_holder
         if not self.lost.is_set():
             return False
-        if self._is_in_block:
+        if self._blocks:
             return True
         if has_ended(holder):
             return False
@@ -424,7 +440,8 @@ class Grant(Held, WarnsIfUnused):
         if self._given_owner is None:
             task = asyncio.current_task()
             name = self._owner_prefix or (task.get_name()[:48] if task else "task")
-            self._owner = f"{name}#{self._serial}"
+            # The previous owner may still be in the queue, because its release is being retried.
+            self._owner = f"{name}#{next(_serial)}"
 
     async def _enqueue(self, deadline: float | None) -> tuple[Session, TicketState]:
         """Join the queue with a live session, and wait for the outcome."""
@@ -453,6 +470,8 @@ class Grant(Held, WarnsIfUnused):
         stream = self._stream = TicketStream(self, acquire)
         session.attach(self)
         try:
+            if self._given_owner is not None:
+                await self._wait_for_releases(session, self._outcome)
             if session.alive:
                 self._link.open(self._stream)
             else:
@@ -463,8 +482,7 @@ class Grant(Held, WarnsIfUnused):
             # A ticket that is in the queue stays there when the right to follow it is revoked.
             may_exist = stream.has_ticket or not isinstance(error, NotApplied)
             if may_exist and not self._link.closed:
-                # Retry without limit, or the cluster would grant a ticket that nobody awaits.
-                release_in_background(self._link, self._make_cancel())
+                self._cancel_ticket()
             raise
         if ticket.state != GRANTED:
             self._stop_following(session)
@@ -473,6 +491,38 @@ class Grant(Held, WarnsIfUnused):
                 FOLLOW_GRANT_AFTER_SECONDS, self._follow_grant
             )
         return ticket
+
+    async def _wait_for_releases(self, session: Session, outcome: asyncio.Future[Any]) -> None:
+        """Wait until the given owner has left the queue; the cluster admits an owner only once."""
+        for key in self._owner_keys:
+            while (pending := session._releases.get(key)) and not outcome.done():
+                await asyncio.wait([*pending, outcome], return_when=asyncio.FIRST_COMPLETED)
+
+    @property
+    def _owner_keys(self) -> list[tuple[str, ...]]:
+        return [(self._kind, self._namespace, name, self._owner) for name in self._names]
+
+    def _track_release(self) -> Callable[[], None] | None:
+        """Delay the given owner's next request until the returned function is called."""
+        if self._given_owner is None or self._session is None:
+            return None
+        releases, keys = self._session._releases, self._owner_keys
+        ended: asyncio.Future[None] = self._link.own_loop.create_future()
+        for key in keys:
+            releases.setdefault(key, set()).add(ended)
+
+        def end() -> None:
+            for key in keys:
+                releases[key].remove(ended)
+                if not releases[key]:
+                    del releases[key]
+            ended.set_result(None)
+
+        return end
+
+    def _cancel_ticket(self) -> None:
+        """Withdraw the ticket, and retry without limit, or nobody would release its grant."""
+        release_in_background(self._link, self._make_cancel(), on_end=self._track_release())
 
     def _make_cancel(self) -> ChangeRequest[Any]:
         return self._cancel_request(self._namespace, self.name, self._ticket)
@@ -509,6 +559,10 @@ class Grant(Held, WarnsIfUnused):
             self._outcome.set_exception(error)
         elif isinstance(error, NotFound):
             self._lose_soon("the grant no longer exists in the cluster")
+        elif self._stream is not None and self._session is not None:
+            # Without its stream, the holder would never learn of a forced release.
+            if not isinstance(error, ClientClosed) and not self._stream.reopen(self._session.ttl):
+                self._give_up(f"its state can no longer be read: {error}")
 
     def _lose_soon(self, reason: str) -> None:
         """Lose the grant; if `_acquire` has yet to wake up and mark it as held, let it do so."""
@@ -564,9 +618,7 @@ class Grant(Held, WarnsIfUnused):
         """Lose the grant, and pass it to the next waiter without waiting for the body."""
         if self._state == HELD:
             self._lose(reason)
-            release_in_background(self._link, self._make_cancel())
-            # Use a new owner next time: the old one may still hold the grant for a moment.
-            self._serial = next(_serial)
+            self._cancel_ticket()
 
     def _lose(self, reason: str) -> None:
         if self._state != HELD or self._session is None:
@@ -594,7 +646,7 @@ class Grant(Held, WarnsIfUnused):
     async def _release(self, *, wait: bool = True) -> bool:
         """Release the grant; return False if a confirmation was awaited and did not come."""
         self._creation_site = None
-        if self._limited_holder is not None and not self._is_in_block:
+        if self._limited_holder is not None:
             self._limited_holder = None
         if self._countdown is not None:
             self._countdown.expire_if_due()
@@ -605,18 +657,18 @@ class Grant(Held, WarnsIfUnused):
         if not wait and self._given_owner is None and not self._is_token_in_doubt:
             release_in_background(self._link, self._make_release(session), lambda: session.alive)
             self._state, self._token = FREE, 0
-            # Use a new owner next time: the old one may still hold the grant for a moment.
-            self._serial = next(_serial)
             return True
         self._state = _RELEASING
         session._users += 1  # `Session._in_use`, without the cost of a context manager.
         try:
             return await send_release(
-                self._link, self._make_release(session), lambda: session.alive
+                self._link,
+                # A cancel names the ticket, and needs no token.
+                self._make_cancel() if self._is_token_in_doubt else self._make_release(session),
+                lambda: session.alive,
+                None if self._given_owner is None else self._track_release(),
             )
         except NotHeld as error:
-            if self._is_token_in_doubt:  # A cancel names the ticket, and needs no token.
-                return await send_release(self._link, self._make_cancel(), lambda: session.alive)
             self.reason_lost = self.reason_lost or str(error)
             self.lost.set()
             raise self._lost_error() from error
@@ -641,11 +693,24 @@ class Grant(Held, WarnsIfUnused):
 
     # ------------------------------------------------------------- with and async with
 
-    async def _enter(self, caller: object) -> None:
-        """Acquire it for a ``with`` in a task or thread."""
+    async def _enter(self, caller: ThreadCaller) -> None:
+        """Acquire it for a thread's ``with``."""
         await self._acquire(caller=caller)
+        self._begin_block(caller, ThreadBody(caller.thread))
+
+    def _begin_block(self, caller: object, body: Body | ThreadBody) -> None:
         self._register_caller(caller)
-        self._is_in_block = True
+        self._blocks += 1
+        self._body = self._body or body
+
+    def _end_block(self) -> bool:
+        """End a block, and return whether it was cancelled by a loss and by nothing else."""
+        if self._blocks > 1:
+            self._blocks -= 1
+            return False
+        self._blocks = 0
+        body, self._body = self._body, None
+        return body is not None and body.end()
 
     def _register_caller(self, caller: object) -> None:
         self._caller, bodies = caller, self._sessions.bodies
@@ -663,13 +728,17 @@ class Grant(Held, WarnsIfUnused):
         if not taken:
             bodies.pop(caller, None)
 
-    async def _leave(self, *_: object) -> None:
+    async def _leave(self) -> None:
         """Release it at the end of a thread's ``with``, if it is held.
 
         Raises:
             LockLost: It had already been lost; likewise `LeadershipLost`.
         """
-        self._is_in_block = False
+        self._end_block()
+        await self._undo_acquire()
+
+    async def _undo_acquire(self, *_: object) -> None:
+        """Release what a thread has acquired, if anything."""
         self._limited_holder = None
         self._unregister_caller()
         if self._token:
@@ -678,14 +747,12 @@ class Grant(Held, WarnsIfUnused):
     async def __aenter__(self) -> Self:
         task = asyncio.current_task()
         assert task is not None
-        await self._enter(task)
-        self._body = Body(task)
+        await self._acquire(caller=task)
+        self._begin_block(task, Body(task))
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        body, self._body = self._body, None
-        is_by_loss = body is not None and body.end()
-        self._is_in_block = False
+        is_by_loss = self._end_block()
         self._limited_holder = None
         self._unregister_caller()
         if self.lost.is_set():
@@ -701,59 +768,6 @@ class Grant(Held, WarnsIfUnused):
                 raise
 
     def __repr__(self) -> str:
-        state = "lost" if self.lost.is_set() else self._state
+        state = "lost" if self.reason_lost else self._state
         names = ", ".join(map(repr, self._names))
         return f"<{type(self).__name__} {names} {state} token={self._token}>"
-
-
-class TicketStream(ClientStream[TicketState]):
-    """Follows a ticket: its place in the queue, its grant, and the end of the grant.
-
-    The request that joins the queue opens the stream. That request is a change, but it names the
-    ticket, so it is safe to resend while the ticket waits. After the grant, a reconnect only reads
-    the ticket.
-    """
-
-    ends_itself = True
-
-    def __init__(
-        self, grant: Grant, acquire: Callable[[], ChangeRequest[TicketState]] | None = None
-    ) -> None:
-        """Follow the ticket of ``grant``; without ``acquire`` it is already granted."""
-        super().__init__()
-        self.mode = READ if acquire is None else CHANGE
-        self.decode = LockTicket.decode_answer
-        self._grant = grant
-        self._acquire = acquire
-        self.has_ticket = False
-        """Whether the cluster has reported the ticket."""
-
-    @property
-    def awaited(self) -> asyncio.Future[TicketState] | None:
-        """The outcome that the acquiring task waits for; None if already granted."""
-        return None if self._acquire is None else self._grant._outcome
-
-    def request(self) -> BaseRequest[Any]:
-        if self.mode == CHANGE and self._acquire is not None:
-            return self._acquire()
-        grant, follow = self._grant, True
-        return grant._ticket_request(grant._namespace, grant.name, grant._ticket, follow)
-
-    def answered(self, revision: int, value: Any) -> None:
-        self._update(value)
-
-    def deliver(self, raw: Raw) -> None:
-        self._update(self.decode(raw))
-
-    def set_exception(self, exception: BaseException, /) -> None:
-        if isinstance(exception, Exception) and not self.done():
-            self.error = exception
-            self._grant._ticket_failed(exception)
-
-    def _update(self, ticket: TicketState) -> None:
-        self.ready = self.has_ticket = True
-        if ticket.state == GRANTED:
-            self.mode = READ
-        elif ticket.state != QUEUED:
-            self.closed = True
-        self._grant._ticket_changed(ticket)

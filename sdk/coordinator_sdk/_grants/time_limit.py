@@ -29,15 +29,24 @@ class Countdown:
         self, link: ClusterConnection, seconds: float, give_up: Callable[[str], None]
     ) -> None:
         self._link = link
-        self._seconds = seconds
         self._give_up = give_up
+        self._start(seconds)
+
+    def _start(self, seconds: float) -> None:
+        self._seconds = seconds
         self._deadline = now() + seconds
-        self._timer = link.loop.call_later(seconds, self._expire)
+        self._timer = self._link.loop.call_later(seconds, self._expire)
 
     def expire_if_due(self) -> None:
         """Expire without waiting for the timer, which is late if the event loop was blocked."""
         if now() >= self._deadline and self._is_in_event_loop():
             self._expire()
+
+    def postpone(self, seconds: float) -> None:
+        """Let it run for at least this long from now."""
+        if now() + seconds > self._deadline:
+            self._timer.cancel()
+            self._start(seconds)
 
     def cancel(self) -> None:
         """Stop the timer."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._connection.calls import LEAVE_SECONDS, Sink
 from .._connection.clock import now
-from ..errors import ClientClosed, CoordinatorError, Exhausted, OutcomeUnknown
+from ..errors import ClientClosed, CoordinatorError, Exhausted, OutcomeUnknown, Unauthenticated
 from .backoff import Backoff
 from .timeouts import NO_TIMEOUT
 
@@ -26,7 +26,10 @@ RETRY_SECONDS = 0.5
 
 
 async def send_release(
-    link: ClusterConnection, request: BaseRequest[Any], is_wanted: Callable[[], bool]
+    link: ClusterConnection,
+    request: BaseRequest[Any],
+    is_wanted: Callable[[], bool],
+    on_end: Callable[[], None] | None = None,
 ) -> bool:
     """Send a release, and wait up to `LEAVE_SECONDS` for its confirmation.
 
@@ -36,13 +39,15 @@ async def send_release(
         Whether the cluster confirmed it.
 
     Raises:
-        CoordinatorError: The cluster refused it, and a retry would not help.
+        CoordinatorError: The cluster refused it. Only after `Unauthenticated` is it still retried.
     """
     try:
         link = link.here()
         answer: asyncio.Future[Any] = link.own_loop.create_future()
         link.measure(request, answer)
-        link.send_if_open(request, _Release(link, request, is_wanted, answer), LEAVE_SECONDS)
+        link.send_if_open(
+            request, _Release(link, request, is_wanted, answer, on_end), LEAVE_SECONDS
+        )
         await answer
     except CoordinatorError as error:
         # A client that belongs to another event loop has sent nothing, and will not retry.
@@ -56,9 +61,13 @@ def release_in_background(
     link: ClusterConnection,
     request: BaseRequest[Any],
     is_wanted: Callable[[], bool] = lambda: True,
+    on_end: Callable[[], None] | None = None,
 ) -> None:
-    """Send a release, and retry until it has a final answer or ``is_wanted`` returns False."""
-    link.send_if_open(request, _Release(link, request, is_wanted, None), NO_TIMEOUT)
+    """Send a release, and retry until it has a final answer or ``is_wanted`` returns False.
+
+    ``on_end`` is called once no further attempt will be made.
+    """
+    link.send_if_open(request, _Release(link, request, is_wanted, None, on_end), NO_TIMEOUT)
 
 
 def _is_transient(error: BaseException) -> bool:
@@ -77,11 +86,13 @@ class _Release(Sink):
         request: BaseRequest[Any],
         is_wanted: Callable[[], bool],
         answer: asyncio.Future[Any] | None,
+        on_end: Callable[[], None] | None,
     ) -> None:
         self._link = link
         self._request = request
         self._is_wanted = is_wanted
         self._answer = answer
+        self._on_end = on_end
         self._awaited_until = now() + LEAVE_SECONDS
         self._backoff: Backoff | None = None
 
@@ -93,24 +104,40 @@ class _Release(Sink):
     def set_result(self, result: Any, /) -> None:
         if (waiter := self._waiter) is not None:
             waiter.set_result(result)
+        if self._on_end is not None:
+            self._end()
 
     def set_exception(self, exception: BaseException, /) -> None:
         # After any other error it may have been applied, and a retry's `NotHeld` would mislead.
         if not isinstance(exception, Exhausted) or now() + RETRY_SECONDS >= self._awaited_until:
             self._end_wait(exception)
-        if _is_transient(exception) and not self._link.closed:
+        if self._needs_retry(exception) and not self._link.closed:
             self._backoff = self._backoff or Backoff(self._link.policy)
             pause = self._backoff.next_pause()
             if self._waiter is not None:
                 pause = min(pause, RETRY_SECONDS)
             self._link.own_loop.call_later(pause, self._resend, exception)
+        else:
+            self._end()
+
+    def _needs_retry(self, error: BaseException) -> bool:
+        if isinstance(error, Unauthenticated):
+            # A new secret may still arrive in time to keep the session, and what it holds.
+            return bool(self._link.renewals.by_lease)
+        return _is_transient(error)
 
     def _resend(self, last_error: BaseException) -> None:
         if self._link.closed or not self._is_wanted():
             self._end_wait(last_error)
+            self._end()
             return
         limit = NO_TIMEOUT if self._waiter is None else self._awaited_until - now()
         self._link.send_if_open(self._request, self, limit)
+
+    def _end(self) -> None:
+        on_end, self._on_end = self._on_end, None
+        if on_end is not None:
+            on_end()
 
     def _end_wait(self, error: BaseException) -> None:
         if (waiter := self._waiter) is not None:

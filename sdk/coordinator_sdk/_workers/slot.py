@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, TypeVar
+from threading import get_ident
+from typing import TYPE_CHECKING, Any
 
 from .._base.work import call_in_thread
 from .reads import forget_reads, taken_slots
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
-T = TypeVar("T")
 CLEANUP_SECONDS = 0.4
 """How long a stop waits for work that it has cancelled."""
 
@@ -22,6 +22,7 @@ class Slot:
 
     Attributes:
         task: The task that runs the item; None if a thread of the program does.
+        thread: The identifier of the program's thread that runs the item; 0 if there is none.
         is_cancelled: Whether the grace period has ended for it.
         threads: How many threads of `run_in_thread` still run for it.
         stops: How many stops its own code is waiting for.
@@ -36,6 +37,7 @@ class Slot:
         "is_cancelled",
         "stops",
         "task",
+        "thread",
         "threads",
     )
 
@@ -47,6 +49,7 @@ class Slot:
     ) -> None:
         self.task = task
         self.is_cancelled = False
+        self.thread = 0
         self.threads = 0
         self.stops = 0
         self._on_free = on_free
@@ -122,10 +125,11 @@ class CallerMark:
     A thread of the synchronous client creates its mark first, and the event loop fills it in.
     """
 
-    __slots__ = ("slot",)
+    __slots__ = ("slot", "thread")
 
     def __init__(self, slot: Slot | None = None) -> None:
         self.slot = slot
+        self.thread = get_ident() if slot is None else 0
         live = [self]
         for mark in _marks.get():
             if mark.slot is not None and mark.slot._holds:
@@ -138,6 +142,7 @@ class CallerMark:
         for slot in enclosing_slots():
             if slot.task is task:
                 self.slot, slot.task = slot, None
+                slot.thread = self.thread
 
 
 _marks: ContextVar[Sequence[CallerMark]] = ContextVar("slots", default=())
@@ -215,23 +220,6 @@ async def run_in_thread(function: Callable[[], object], name: str) -> None:
     slot.threads += 1
     slot.hold()
     await call_in_thread(function, name, on_end=on_end)
-
-
-async def run_limited(work: Awaitable[T], time_limit: float | None) -> T:
-    """Await a handler in the current task, and cancel it when its time limit has passed.
-
-    Raises:
-        TimeoutError: The time limit has passed.
-    """
-    if time_limit is None:
-        return await work
-    try:
-        async with asyncio.timeout(time_limit) as timeout:
-            return await work
-    except TimeoutError as error:
-        if timeout.expired():
-            raise time_limit_error(time_limit) from error.__cause__
-        raise
 
 
 def time_limit_error(time_limit: float) -> TimeoutError:

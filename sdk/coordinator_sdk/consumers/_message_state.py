@@ -9,13 +9,13 @@ import weakref
 from typing import TYPE_CHECKING, Any
 
 from .._base.work import error_text
+from .._grants.cancel_on_loss import Body, ThreadBody
 from .._workers.reads import has_given_up, has_returned
 from ..errors import ClusterMismatch, Exhausted, MessageLost
 from ..protocol.consumers import Delivery, GivenBack
 from ._overruns import OVERRUNS
 
 if TYPE_CHECKING:
-    from .._grants.cancel_on_loss import Body
     from .._workers.reads import Read, Taker
     from .._workers.slot import Slot
     from ._batch import ReceivedBatch
@@ -36,6 +36,8 @@ class MessageState:
     """Whether the body's end waits for the acknowledgement even without attached writes."""
     is_dead_letter = False  # Whether its body failed on the last allowed try.
     body: Body | None = None
+    thread_body: ThreadBody | None = None
+    """Reports a synchronous ``with`` that continues after the loss."""
     slot: Slot | None = None
     taken_by: tuple[Taker, Read, weakref.ref[Any]] | None = None
     """Who has read the message, in which read, and the handle that the reader got."""
@@ -99,6 +101,8 @@ class MessageState:
         if self.slot is not None:
             slot, self.slot = self.slot, None
             slot.end()
+            if self.thread_body is not None:
+                self.thread_body.end()
 
     def has_failed(self, error: BaseException, body: Body | None) -> bool:
         """Return whether an exception that ends the body is a failed try, or an interruption."""
@@ -152,7 +156,9 @@ class MessageState:
         if self.lost is not None:
             self.lost.set()
         if self.body is not None and not self.is_settled:
-            self.body.cancel(f"{self.title} was lost: {reason}")
+            if self.slot is not None and self.slot.thread:
+                self.thread_body = ThreadBody(self.slot.thread)
+            (self.thread_body or self.body).cancel(f"{self.title} was lost: {reason}")
 
     @property
     def title(self) -> str:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .._base.arguments import Duration, check_timeout
+from .._connection.calls import note_failure
 from .._grants.grants import FREE, HELD, Grant
 from .._parts.callback_stream import CallbackStream
 from .._parts.release_retry import release_in_background
+from .._parts.reopening import Reopener
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ..errors import (
     AcquireTimeout,
@@ -203,7 +206,9 @@ class GroupMember(Grant):
         await super()._acquire(timeout, caller)
         self._group_state, self._stream_error = GroupState(0), None
         follow = GroupFollow(self._namespace, self.name, self._ticket)
-        self._state_stream = CallbackStream(follow, self._on_state, self._on_stream_error)
+        reopener = Reopener(self._link, f"a participant misses the changes of group {self.name!r}")
+        on_error = partial(self._on_stream_error, reopener)
+        self._state_stream = CallbackStream(follow, self._on_state, on_error)
         self._link.open(self._state_stream, NO_TIMEOUT)
         try:
             await self._wait_for_answer(lambda: self._group_state.revision > 0, deadline)
@@ -317,9 +322,16 @@ class GroupMember(Grant):
                 self.changed.set()
             self._wake()
 
-    def _on_stream_error(self, error: Exception) -> None:
+    def _on_stream_error(self, reopener: Reopener, error: Exception) -> None:
         if isinstance(error, NotHeld):
             self._lose(error.details.get("reason") or str(error))
+        elif self._state_stream is not None and reopener.reopen_later(self._state_stream):
+            # Only the current waits fail, because the stream may be open again for later ones.
+            for waiter in self._waiters:
+                if not waiter.done():
+                    waiter.set_exception(error)
+                    note_failure(waiter)
+            self._wake()
         else:
             self._stream_error = error
             self._wake()

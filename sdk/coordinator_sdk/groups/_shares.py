@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from functools import lru_cache
 from heapq import heappush, heapreplace
+from itertools import count
 from typing import TYPE_CHECKING, Any, Self
 
 from .._base.unused_warnings import WarnsIfUnused
@@ -26,6 +27,8 @@ __all__ = ["OwnParts", "Share"]
 
 RETRY_SECONDS = 0.5
 """Pause before retrying after a transient error."""
+
+_serial = count(1)
 
 
 @lru_cache(maxsize=2)
@@ -188,12 +191,15 @@ class _Holdings:
 
     async def _request_parts(self, wanted: frozenset[int]) -> None:
         """Queue for the wanted parts, and give up all others."""
+        for number in self._parts.keys() - (self._published or {}).keys():
+            if self._parts[number].lost.is_set():  # It was lost before any set contained it.
+                del self._parts[number]
         unwanted = [self._parts.pop(number) for number in self._parts.keys() - wanted]
         await asyncio.shield(self._release(unwanted))
         for number in sorted(wanted - self._parts.keys()):
             part = _PartLock(self._groups, f"{self._name}/{number}", None, self._ttl, None, None)
             part._reason, part.on_change = self._reason, self._on_change
-            part._given_owner = part._owner = part_owner(self._member.owner, part._serial)
+            part._given_owner = part._owner = part_owner(self._member.owner, next(_serial))
             self._parts[number] = part
             self._tasks[part] = self._groups._link.loop.create_task(
                 self._acquire_part(number, part)

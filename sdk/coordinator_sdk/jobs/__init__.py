@@ -19,14 +19,15 @@ from .._base.arguments import Duration, check_seconds, check_timeout, check_ttl,
 from .._base.work import Work, enclosing_jobs, error_text
 from .._connection.calls import note_failure
 from .._connection.process import generator
-from .._grants.cancel_on_loss import Body
+from .._grants.cancel_on_loss import Body, ThreadBody
 from .._grants.grants import Held
+from .._limited_work import run_limited
 from .._parts.callback_stream import wait_for_item
 from .._parts.listing import Grants
 from .._parts.release_retry import release_in_background
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from .._workers import sigterm
-from .._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
+from .._workers.slot import Slot, enclosing_slots, time_limit_error
 from .._workers.worker import Worker
 from ..errors import (
     AcquireTimeout,
@@ -195,6 +196,7 @@ class Run(Held):
         """Like `_begin`, for work that runs in the marked thread, and so cannot be cancelled."""
         await self._begin()
         mark.adopt()
+        self._body = ThreadBody(mark.thread)
         if self._token and self._time_limit is not None:
             error = time_limit_error(self._time_limit)
             self._limit_timer = self._link.loop.call_later(self._time_limit, self._overran, error)
@@ -326,6 +328,9 @@ class Run(Held):
         session = self._session
         if not self._token or session is None:
             return
+        if self._body is not None:
+            self._body.end()
+            self._body = None
         if self._limit_timer is not None:
             self._limit_timer.cancel()
         if self._stop_following is not None:

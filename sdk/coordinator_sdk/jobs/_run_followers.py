@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import logging
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from .._parts.callback_stream import CallbackStream
+from .._parts.reopening import Reopener
 from .._parts.timeouts import NO_TIMEOUT
 from ..errors import PermissionDenied
 from ..protocol.jobs import JobFollow, JobInfo
 
 if TYPE_CHECKING:
     from .._connection.connection import ClusterConnection
-
-_log = logging.getLogger("coordinator_sdk")
 
 STREAMS_MAX = 32
 """Number of runs that are followed at a time."""
@@ -42,6 +40,7 @@ class RunFollowers:
 
     def __init__(self, link: ClusterConnection) -> None:
         self.link = link
+        self._reopener = Reopener(link, "a running job notices only the loss of its session")
         self._streams: dict[FollowedRun, CallbackStream[JobInfo]] = {}
         self._waiting: OrderedDict[FollowedRun, None] = OrderedDict()
         self._is_ending = False
@@ -75,10 +74,7 @@ class RunFollowers:
             if self._is_ending and isinstance(error, PermissionDenied):
                 self._end(run)
             else:
-                name = run.request.name
-                _log.debug(
-                    "cannot watch job %r, but its session is still monitored: %s", name, error
-                )
+                self._reopener.reopen_later(stream)
 
         stream = self._streams[run] = CallbackStream(run.request, on_state, on_error)
         self.link.open(stream, NO_TIMEOUT)

@@ -24,6 +24,10 @@ CLIENT_FEATURES = [ALONE, PARTS, GRANTS, JOINT_PROGRESS]
 """The optional features that a client can announce."""
 STANDBY = "standby"
 """The greeting only asks the member to keep the connection open; a later one puts it to use."""
+SILENT_MEMBERS = "silent_members"
+"""A standby receives `SilentMembers` as stream items, with the id of its latest greeting."""
+STALL_DETECTION = "stall_detection"
+"""The member releases its clients if it makes no progress while the rest of the cluster does."""
 
 
 class Hello(RepeatableRequest["HelloResult"], tag="hello"):
@@ -65,6 +69,12 @@ class HelloResult(Struct, array_like=True):
     max_in_flight: int = 256
     leaderless_ms: int = 0
     reached: list[Id] = []
+
+
+class SilentMembers(Struct, array_like=True, tag="silent_members"):
+    """Members that have stopped answering the leader, although a majority still does."""
+
+    members: list[Id]
 
 
 class Ping(RepeatableRequest[None], tag="ping"):

@@ -17,8 +17,9 @@ class ClusterFinding(Struct, array_like=True):
     """A current problem.
 
     Attributes:
-        kind: For the cluster: ``no_leader``, ``member_lost``, ``no_space``, ``corrupt``,
-            ``client_flood`` or ``task_failed``. For applications: ``service_unavailable``,
+        kind: For the cluster: ``no_leader``, ``not_serving``, ``slow_disk``, ``member_lost``,
+            ``no_space``, ``corrupt``, ``client_flood`` or ``task_failed``.
+            For applications: ``service_unavailable``,
             ``service_vanished``, ``instance_flapping``, ``lock_stuck``, ``subscriber_stuck``,
             ``consumer_stalled``, ``backlog_growing``, ``dead_letters``, ``schedule_failing``,
             ``schedule_missed``, ``schedule_skipped``, ``namespace_near_quota`` or
@@ -32,6 +33,7 @@ class ClusterFinding(Struct, array_like=True):
         namespace: The namespace of that object.
         name: The object's name; empty in a finding that summarizes unlisted objects.
         command: The shell command at the end of ``advice``; may be empty.
+        observer: The name of the member that observed the problem; empty before release 0.9.
     """
 
     kind: str
@@ -44,6 +46,7 @@ class ClusterFinding(Struct, array_like=True):
     namespace: str = ""
     name: str = ""
     command: str = ""
+    observer: str = ""
 
 
 class ClusterFindings(RepeatableRequest["ClusterFindingsResult"], tag="cluster.findings"):

@@ -18,6 +18,7 @@ import grpc
 import grpc.aio
 
 from .._base.arguments import Duration, to_seconds, to_str_list
+from .._base.waiting import wait_in_slices
 from .._connection.clock import now
 from ..errors import ClientClosed, CoordinatorError, NoInstance, PermissionDenied
 from ..picker import host_of
@@ -480,7 +481,8 @@ class _Subchannel:
             if self._state is IDLE:  # The instance closed it, or it was idle for long.
                 self.channel.unsubscribe(self._on_state)
                 self.channel.subscribe(self._on_state, try_to_connect=True)
-            self._changed.wait_for(lambda: self._state not in PENDING, within)
+            wait = partial(self._changed.wait_for, lambda: self._state not in PENDING)
+            wait_in_slices(wait, within)
             return self._state is READY
 
 

@@ -16,6 +16,7 @@ from .._connection.calls import log_crash
 from .._connection.client_stream import ClientStream
 from .._connection.process import generator
 from .._parts.backoff import Backoff
+from .._parts.reopening import Reopener
 from .._threads import run_in_thread
 from ..errors import (
     ClientClosed,
@@ -618,7 +619,7 @@ class Registration(WarnsIfUnused):
         if self._sessions.followed < WATCHED_MAX:
             self._sessions.followed += 1
             self._stream = _InstanceStream(
-                self._link, self._instance_key, self._on_instance_change, self._on_watch_error
+                self._link, self._instance_key, self._on_instance_change, self._on_cluster_replaced
             )
             self._link.open(self._stream, float("inf"))
 
@@ -655,17 +656,6 @@ class Registration(WarnsIfUnused):
             self._sent = None
             self._resend_soon()
 
-    def _on_watch_error(self, error: BaseException) -> None:
-        if isinstance(error, ClusterMismatch):
-            self._on_cluster_replaced()
-        else:
-            _log.warning(
-                "%s will not notice if it is replaced or removed, as it lacks the permission "
-                "service:read: %s",
-                self._label,
-                error,
-            )
-
     async def _check_removal(self, session: Session) -> None:
         """Find out whether the instance ended with its session, or was removed."""
         try:
@@ -673,7 +663,8 @@ class Registration(WarnsIfUnused):
         except SessionNotFound as error:
             session._end(str(error))
         except CoordinatorError:
-            return
+            # A new watch reports the missing instance again, which repeats this check.
+            self._link.own_loop.call_later(self._link.policy.cap, self._watch_if_current, session)
         else:
             if self.state == REGISTERED and session is self._session:
                 self._set_gone(REMOVED, "it was deregistered by another client")
@@ -707,10 +698,13 @@ class _InstanceStream(ClientStream[None]):
         link: ClusterConnection,
         instance_key: tuple[str, str, str],
         on_change: Callable[[int, Instance | None], None],
-        on_error: Callable[[BaseException], None],
+        on_cluster_replaced: Callable[[], None],
     ) -> None:
         super().__init__()
-        self._on_error = on_error
+        _, service, instance = instance_key
+        consequence = f"{service}/{instance} will not notice if it is replaced or removed"
+        self._reopener = Reopener(link, consequence)
+        self._on_cluster_replaced = on_cluster_replaced
         self._link = link
         self._is_supported = False
         self._instance_key = instance_key
@@ -728,9 +722,11 @@ class _InstanceStream(ClientStream[None]):
 
     def set_exception(self, error: BaseException, /) -> None:
         super().set_exception(error)
-        # Later, because the connection may be in the middle of failing all of its calls.
-        if isinstance(error, ClusterMismatch | PermissionDenied):
-            self._link.own_loop.call_soon(self._on_error, error)
+        if isinstance(error, ClusterMismatch):
+            # Later, because the connection may be in the middle of failing all of its calls.
+            self._link.own_loop.call_soon(self._on_cluster_replaced)
+        else:
+            self._reopener.reopen_later(self)
 
     def deliver(self, raw: Raw) -> None:
         item = ServiceWatch.decode_item(raw)

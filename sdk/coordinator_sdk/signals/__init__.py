@@ -25,9 +25,10 @@ from .._base.work import check_handler, check_workers, error_text
 from .._connection.calls import note_failure
 from .._connection.client_stream import CREDIT_ITEMS, ClientStream
 from .._connection.clock import now
+from .._limited_work import run_limited
 from .._parts.part import ClientPart
 from .._parts.reader import Reader
-from .._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
+from .._workers.slot import Slot, enclosing_slots, time_limit_error
 from .._workers.worker import Worker, grace_after
 from ..errors import (
     AnswerTimeout,

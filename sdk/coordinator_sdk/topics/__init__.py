@@ -112,9 +112,10 @@ class Subscription(Reader[TopicMessage]):
 
         A topic whose messages have arrived but are all unread has the sequence before the first.
         Deleted topics are dropped once there are hundreds of positions, and more than topics.
+        The entry ``revision of PATTERN`` then takes their place.
         """
         stream = self._messages
-        positions = dict(stream.positions)
+        positions = stream.positions_to_save()
         if stream.fatal_gap is not None and not self._has_raised:
             positions[stream.fatal_gap.topic] = stream.fatal_gap.after_sequence
         for message in reversed(stream.items):

@@ -94,7 +94,8 @@ class HandlerCalls(WorkerPart):
                 message.put(f"bills/{message.sequence}", b"...")
 
         It works like `Consumer.handle`, and follows a restored cluster. If the group is removed,
-        or the cluster refuses this client, the error is logged and the handler stops.
+        or the cluster refuses this client, the error is logged and the handler stops. If a
+        rejected secret comes from a file or a function, the handler waits for a new one instead.
 
         Args:
             pattern: Name or pattern of the topics.
@@ -176,10 +177,12 @@ class HandlerCalls(WorkerPart):
     ) -> None:
         """Handle messages until the client stops, or the cluster refuses the consumer for good."""
         link, sessions, backoff = self._link, self._sessions, Backoff(self._link.policy)
+        has_warned = False
         while not (link.closing or link.workers.is_stopping):
             try:
                 async with self._new_consumer(sessions, settings, ttl, options) as consumer:
                     backoff.reset()
+                    has_warned = False
                     await consumer.handle(function, workers=workers)
             except CoordinatorError as error:
                 if link.workers.is_stopping:
@@ -187,6 +190,11 @@ class HandlerCalls(WorkerPart):
                 if isinstance(error, ClusterMismatch):
                     _log.warning("consumer group %r: moving to the new cluster", settings.name)
                     sessions = sessions._in_next_cluster()
+                elif link.credentials.awaits_new_secret(error):
+                    if not has_warned:
+                        has_warned = True
+                        text = "consumer group %r: its handler is waiting for a new secret: %s"
+                        _log.warning(text, settings.name, error)
                 elif not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     name = settings.name
                     _log.error("consumer group %r: its handler has stopped: %s", name, error)

@@ -9,7 +9,7 @@ import msgspec
 
 from .._connection.calls import log_crash
 from .._connection.client_stream import CREDIT_ITEMS, ClientStream
-from ..errors import CoordinatorError, TopicTruncated
+from ..errors import CoordinatorError, FutureRevision, TopicTruncated
 from ..protocol import topics
 
 if TYPE_CHECKING:
@@ -29,6 +29,9 @@ POSITIONS_UNCHECKED_MAX: Final = 500
 """The number of positions above which those of deleted topics are dropped from time to time."""
 _POSITION_BYTES: Final = 12
 """The encoded size of a position without the name of its topic."""
+_VISITOR_POSITIONS_MAX: Final = 8192
+_VISITOR_POSITIONS_BYTES_MAX: Final = 448 << 10
+"""What a member accepts from a user who has only ``topic:read``, less some room for a filter."""
 
 
 class MessageStream(ClientStream[topics.TopicMessage]):
@@ -63,20 +66,33 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self.reopen: Callable[[], None] | None = None
         self.list_topics: _ListTopics | None = None
         self.positions: dict[str, int] = dict(body.after)
-        self._positions_max = len(body.after) + POSITIONS_UNCHECKED_MAX
+        self._positions_max = POSITIONS_UNCHECKED_MAX
         self._pruning: asyncio.Task[None] | None = None
-        self._has_pruned = False
+        self._is_ahead_of_positions = False
+        """Whether `seen_revision` says more than the positions do, so that it must be sent."""
         self.seen_revision: int = body.seen_revision
         self._start, self._position = body.start, body.position
         self._ready_revision = body.ready_revision
+        self._revision_key = f"revision of {body.pattern}"
+        self._pruned_revision = self.positions.pop(self._revision_key, 0)
+        """A revision that covers the positions that were dropped; 0 if none were."""
+        if self._pruned_revision and body.start not in (topics.SEQUENCE, topics.REVISION):
+            self._start, self._position = topics.REVISION, self._pruned_revision
         self._buffered_bytes = 0
         """An upper bound: messages that were read are subtracted only when it reaches the limit."""
 
     # ------------------------------------------------------------- resuming
 
+    def positions_to_save(self) -> dict[str, int]:
+        """Return the positions, with a revision in place of those that were dropped."""
+        positions = dict(self.positions)
+        if self._pruned_revision:
+            positions[self._revision_key] = max(self._pruned_revision, self.seen_revision)
+        return positions
+
     def request(self) -> BaseRequest[Any]:
         after = self._positions_to_send()
-        is_partial = self._has_pruned or len(after) < len(self.positions)
+        is_partial = self._is_ahead_of_positions or len(after) < len(self.positions)
         is_revision_needed = bool(self.body.headers) or is_partial
         return msgspec.structs.replace(
             self.body,
@@ -91,17 +107,23 @@ class MessageStream(ClientStream[topics.TopicMessage]):
     def _positions_to_send(self) -> dict[str, int]:
         """Return all positions, or only a bounded number if the rest follow from a revision.
 
-        The most recent positions are always sent: they let the server detect that a restore has
-        rolled back messages. So are those that the caller passed, which override the start.
+        Those that the caller passed are always sent, because they override the start. The most
+        recent ones let the server detect that a restore has rolled back messages. They never make
+        a request too large for a visitor: messages that are sent again for lack of one are dropped.
         """
         # Until `LAST` has a `seen_revision`, its initial messages are sent again and dropped here.
         has_revision = self.seen_revision or self._start == topics.LAST
-        if not has_revision or topics.RESUMING not in self.member_features():
+        if topics.RESUMING not in self.member_features():
             return dict(self.positions)
-        after, size = {topic: self.positions[topic] for topic in self.body.after}, 0
+        after = {topic: at for topic, at in self.positions.items() if topic in self.body.after}
+        may_be_visitor = len(after) <= _VISITOR_POSITIONS_MAX
+        room = _VISITOR_POSITIONS_BYTES_MAX - sum(map(_position_size, after))
+        size = 0
         for topic, sequence in reversed(self.positions.items()):
-            size += len(topic.encode()) + _POSITION_BYTES
-            if size > POSITIONS_BYTES_MAX:
+            size += _position_size(topic)
+            if has_revision and size > POSITIONS_BYTES_MAX:
+                break
+            if may_be_visitor and (size > room or len(after) == _VISITOR_POSITIONS_MAX):
                 break
             after[topic] = sequence
         return after
@@ -163,10 +185,11 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             deleted = await self._find_deleted(list_topics, covered)
         except CoordinatorError:
             deleted = set()
-        for topic in deleted.difference(self.body.after):
+        for topic in deleted:
             if self.positions.get(topic) == covered[topic]:
                 del self.positions[topic]
-                self._has_pruned = True
+                self._pruned_revision = self.seen_revision
+                self._is_ahead_of_positions = True
         # Waiting until they have doubled keeps the cost per topic constant.
         self._positions_max = max(2 * len(self.positions), POSITIONS_UNCHECKED_MAX)
         self._pruning = None
@@ -180,6 +203,8 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             self._buffer(item.messages)
             if item.messages:
                 self._adjust_credit(len(raw), len(item.messages))
+            else:
+                self._is_ahead_of_positions = True
             self._notify()
         elif type(item) is topics.TopicGap:
             self._on_gap(item)
@@ -262,6 +287,13 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             self.on_gap(gap)
 
     def survives(self, error: CoordinatorError) -> bool:
+        is_at_saved_revision = self._pruned_revision and not self._ready_revision
+        if self.gaps and is_at_saved_revision and isinstance(error, FutureRevision):
+            # The cluster was restored or emptied after the positions were saved.
+            self._pruned_revision = 0
+            self._start, self._position = self.body.start, self.body.position
+            self._handle_gap(topics.TopicGap(self.body.pattern, 1, 0))
+            return True
         if not (self.gaps and isinstance(error, TopicTruncated)):
             return False
         topic, first = error.details.get("topic"), error.details.get("first_sequence")
@@ -274,6 +306,10 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         return True
 
 
+def _position_size(topic: str) -> int:
+    return len(topic.encode()) + _POSITION_BYTES
+
+
 def _size_of(message: topics.TopicMessage) -> int:
     headers = sum(len(name) + len(value) for name, value in message.headers.items())
     return len(message.payload) + headers
@@ -281,6 +317,11 @@ def _size_of(message: topics.TopicMessage) -> int:
 
 def _describe_gap(gap: topics.TopicGap) -> str:
     last, seen = gap.first_sequence - 1, gap.after_sequence
+    if "*" in gap.topic or ">" in gap.topic:
+        return (
+            f"messages may have been missed: topics that match {gap.topic!r} may have been "
+            "deleted, and the cluster no longer knows their last messages"
+        )
     if seen > last:
         return (
             f"topic {gap.topic!r} ends with message {last}, but message {seen} was already "
@@ -289,5 +330,5 @@ def _describe_gap(gap: topics.TopicGap) -> str:
         )
     return (
         f"messages {seen + 1} to {last} of topic {gap.topic!r} were removed by retention or a "
-        "restore"
+        "restore, or may have been deleted with the topic"
     )
