@@ -6,14 +6,18 @@ import type { Context } from "./context.ts";
 import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
 import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
-import { randomId } from "./platform.ts";
+import { randomId, warn } from "./platform.ts";
 import { LEAVE_MS, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
-import { abortable, after, at, backoff, now, sleep, type Timer, within } from "./time.ts";
+import { abortable, after, afterInBackground, at, backoff, now, sleep, type Timer, within } from "./time.ts";
 
 /** How long a failed wait gives its ticket to leave the queue. After that, it leaves in the background. */
 const CANCEL_MS = 250;
 /** How long after the deadline the cluster may still report the timeout itself, because it can name the holder. */
 export const EXPLAIN_MS = 250;
+/** How long a callback may clean up after a loss before it is reported. */
+export const CLEANUP_MS = 20_000;
+/** How often a holder reads its ticket while its member has reached a limit on streams. */
+const POLL_MS = 1000;
 
 const KINDS = {
   locks: { noun: "lock", acquire: "locks.acquire", release: "locks.release", lost: "lock_lost" },
@@ -93,7 +97,11 @@ export class Ticket {
   /** Whether the cluster has last reported the ticket as queued. */
   #isQueued = false;
   #failures = 0;
+  /** When the stream first failed since the cluster last reported the ticket. */
+  #failingSince: number | undefined;
   #timer: Timer | undefined;
+  /** Reports a callback that continues after its loss. */
+  #overrunTimer: Timer | undefined;
   /** The running time limit. */
   #countdown: { deadline: number; expire(): void; cancel(): void } | undefined;
   #detach: () => void = ignore;
@@ -192,17 +200,23 @@ export class Ticket {
     this.#countdown = undefined;
     if (ms === undefined || this.#state !== "held") return;
     const deadline = now() + ms;
-    const expire = () => {
-      this.lose(`it exceeded its time limit of ${ms} ms`);
-      this.#sendRelease().catch(ignore);
-    };
+    const expire = () => this.#giveUp(`it exceeded its time limit of ${ms} ms`);
     this.#countdown = { deadline, expire, cancel: at(deadline, expire) };
+  }
+
+  #giveUp(reason: string): void {
+    this.lose(reason);
+    this.#sendRelease().catch(ignore);
   }
 
   /** Record that the grant has ended without the holder's consent. */
   lose(reason: string): void {
     if (this.#state !== "held") return;
     this.#loss = this.#lossError(reason);
+    const warning =
+      `${this.#loss.message}. Its callback is still running ${CLEANUP_MS / 1000} s later; ` +
+      "pass `signal` to its work, and `guard` to its writes";
+    this.#overrunTimer = afterInBackground(CLEANUP_MS, () => warn(warning));
     this.#end(this.#loss);
   }
 
@@ -264,6 +278,7 @@ export class Ticket {
 
   #onState({ state, token, reason }: TicketState): void {
     this.#failures = 0;
+    this.#failingSince = undefined;
     this.#isQueued = state === "queued";
     this.#mayExist = this.#isQueued || state === "granted";
     if (!this.#mayExist) return this.#onGone(reason || state);
@@ -282,7 +297,28 @@ export class Ticket {
     if (error.code === "not_found") this.#onGone("the ticket no longer exists in the cluster");
     else if (this.#state === "waiting" && !error.retryable && (this.#failures || error.code !== "unauthenticated")) {
       this.#outcome.reject(error);
-    } else this.#timer = after(backoff(++this.#failures), () => this.#follow());
+    } else if (this.#isUnobservable(error)) this.#giveUp(`its state can no longer be read: ${error.message}`);
+    else if (error.code === "exhausted") this.#timer = after(POLL_MS, () => this.#poll());
+    else this.#timer = after(backoff(++this.#failures), () => this.#follow());
+  }
+
+  /** Record a failure, and return whether the holder could have missed a forced release for a whole TTL. */
+  #isUnobservable(error: CoordinatorError): boolean {
+    if (this.#state !== "held" || error.retryable) return false; // The session's deadline covers outages.
+    this.#failingSince ??= now();
+    return now() - this.#failingSince >= this.#session.ttlMs;
+  }
+
+  /** Read the ticket without a stream, because the member has too many. Then try to follow it again. */
+  #poll(): void {
+    const params = { ...this.#place, ticket: this.#ticket };
+    this.#session.connection.call(`${this.#kind}.ticket`, params).then(
+      (ticket) => {
+        if (this.#state === "held") this.#onState(ticket);
+        if (this.#state === "held") this.#follow();
+      },
+      (error: CoordinatorError) => this.#onStreamEnd(error),
+    );
   }
 
   #onGone(reason: string): void {
@@ -309,6 +345,7 @@ export class Ticket {
   }
 
   async #leaveQueue(): Promise<void> {
+    clearTimeout(this.#overrunTimer); // The callback never starts.
     const isUnanswered = this.#stream?.mayBeApplied;
     this.#end(undefined);
     if (!this.#session.alive) return this.#stream?.cancel(); // The ticket ends with the session.
@@ -319,7 +356,10 @@ export class Ticket {
   }
 
   async #release(): Promise<void> {
-    if (!this.isHeld) return this.#leaveSession();
+    if (!this.isHeld) {
+      clearTimeout(this.#overrunTimer);
+      return this.#leaveSession();
+    }
     this.#end(new CoordinatorError("not_held", `${this.#title} has been released`));
     try {
       await within(LEAVE_MS, this.#sendRelease().finally(this.#leaveSession));

@@ -11,6 +11,7 @@ interface Builtins {
 interface Process {
   pid?: number;
   argv?: string[];
+  emitWarning?(message: string, type: string): void;
   getBuiltinModule?<K extends keyof Builtins>(name: K): Builtins[K];
 }
 
@@ -36,6 +37,13 @@ export function processFacts(): { application: string; host: string; pid: number
     host: builtin("node:os")?.hostname() ?? "",
     pid: process?.pid ?? 0,
   };
+}
+
+/** Report a problem that no caller can be told of: as a process warning in Node, and on the console elsewhere. */
+export function warn(message: string): void {
+  if (process?.emitWarning) process.emitWarning(message, "CoordinatorWarning");
+  // oxlint-disable-next-line no-console
+  else console.warn(message);
 }
 
 /** Return 16 random hexadecimal digits. */

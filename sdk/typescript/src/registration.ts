@@ -44,6 +44,8 @@ export interface Registration extends AsyncDisposable {
   deregister(): Promise<void>;
 }
 
+/** The shortest pause before a refused watch is opened again, because each attempt may cost a failed login. */
+const REWATCH_MIN_MS = 500;
 const STATUSES: readonly string[] = ["passing", "warning", "critical", "draining", "maintenance"];
 
 export class KeptRegistration implements Registration {
@@ -213,16 +215,28 @@ export class KeptRegistration implements Registration {
       watching.abort();
       detach();
     };
+    void this.#watch(session, watching.signal);
+  }
+
+  /** Watch the instance until the signal aborts. Even a refusal can pass, as when a token is replaced late. */
+  async #watch(session: RenewedSession, signal: AbortSignal): Promise<void> {
+    let failures = 0;
     const source: Source<"services.watch", never> = {
       op: "services.watch",
       params: () => this.#key,
       receive: (item) => {
+        failures = 0;
         if (item.type === "snapshot") this.#onChange(session, item.revision, item.instances[0]);
         else if (item.changed[0] || item.removed[0]) this.#onChange(session, item.revision, item.changed[0]);
       },
     };
-    // Without the permission to read the service, the registration still follows its session.
-    openStream(session.connection, source, { signal: watching.signal }).catch(ignore);
+    while (!signal.aborted && session.connection.state !== "closed") {
+      // The source yields no items, so `next` settles when the stream ends.
+      await openStream(session.connection, source, { signal })
+        .then((stream) => stream.next())
+        .catch(ignore);
+      await sleep(REWATCH_MIN_MS + backoff(++failures), signal);
+    }
   }
 
   #onChange(session: RenewedSession, revision: number, instance: Instance | undefined): void {

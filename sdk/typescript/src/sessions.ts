@@ -6,6 +6,7 @@
  */
 
 import type { Connection } from "./connection/connection.ts";
+import { SLOW_CALL_MS } from "./connection/conversation.ts";
 import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
 import { refreshingController } from "./lifetime.ts";
 import { processFacts } from "./platform.ts";
@@ -212,7 +213,9 @@ export class RenewedSession implements Session {
   #tick(): void {
     clearTimeout(this.#timer);
     if (!this.alive) return;
-    if (now() >= this.#renewAt) void this.#renew();
+    const sentAt = this.#renewAt - this.ttlMs / 3;
+    const isWantedEarly = now() - sentAt >= SLOW_CALL_MS && this.connection._wantsRenewal;
+    if (isWantedEarly || now() >= this.#renewAt) void this.#renew();
     const pause = Math.min(this.#renewAt, this.#deadline) - now();
     this.#timer = after(Math.max(1, Math.min(pause, CHECK_MS)), () => this.#tick());
   }

@@ -59,6 +59,13 @@ export function after(ms: number, action: () => void): Timer {
   return setTimeout(action, Math.min(ms, TIMER_MAX_MS));
 }
 
+/** Like `after`, but the timer does not keep Node running. */
+export function afterInBackground(ms: number, action: () => void): Timer {
+  const timer = after(ms, action);
+  (timer as { unref?(): void }).unref?.();
+  return timer;
+}
+
 /** Run `action` once `now()` has reached `time`, and never earlier. Returns how to cancel that. */
 export function at(time: number, action: () => void): () => void {
   const start = (): Timer => after(Math.max(1, time - now()), () => (now() < time ? (timer = start()) : action()));

@@ -13,6 +13,9 @@ import { openStream, type Sink, type Source, type Stream, type StreamOptions } f
 const POSITIONS_BYTES_MAX = 16 * 1024;
 /** The size of a position without the name of its topic. */
 const POSITION_BYTES = 12;
+/** What a member accepts from a user who has only `topic:read`, less some room for a filter. */
+const VISITOR_POSITIONS_MAX = 8192;
+const VISITOR_POSITIONS_BYTES_MAX = 448 * 1024;
 /** The number of positions above which those of deleted topics are dropped from time to time. */
 export const POSITIONS_UNCHECKED_MAX = 500;
 
@@ -36,6 +39,7 @@ export interface PublishOptions extends WriteOptions {
 
 /** Messages that were removed before they could be delivered. */
 export interface Gap {
+  /** The topic, or the pattern if the cluster no longer knows which topics had messages. Then ignore the sequences. */
   topic: string;
   /** The last sequence before the gap; 0 if unknown. If it is not below `firstSequence`, the topic started over. */
   afterSequence: number;
@@ -97,12 +101,13 @@ class Subscription implements Source<"topics.subscribe", Message> {
   readonly #fixed: Params<"topics.subscribe">;
   readonly #onGap: SubscribeOptions["onGap"];
   /** The topics whose position the caller gave. */
-  readonly #givenTopics: string[];
+  readonly #givenTopics: Set<string>;
   /** The last sequence received, by topic; the most recently active topic is last. */
   readonly #positions: Map<string, number>;
   /** The number of positions at which the next pruning starts; infinite while one is in progress. */
-  #positionsMax: number;
-  #hasPruned = false;
+  #positionsMax = POSITIONS_UNCHECKED_MAX;
+  /** Whether the seen revision says more than the positions do, so that it must be sent. */
+  #isAheadOfPositions = false;
   #start: string;
   #position = 0;
   #readyRevision = 0;
@@ -114,9 +119,8 @@ class Subscription implements Source<"topics.subscribe", Message> {
     this.#connection = connection;
     this.#fixed = { namespace, pattern, headers: { ...headers } };
     this.#onGap = onGap;
-    this.#givenTopics = Object.keys(after);
+    this.#givenTopics = new Set(Object.keys(after));
     this.#positions = new Map(Object.entries(after));
-    this.#positionsMax = this.#positions.size + POSITIONS_UNCHECKED_MAX;
     if (start instanceof Date) [this.#start, this.#position] = ["time", start.getTime()];
     else if (typeof start === "object") [this.#start, this.#position] = ["sequence", start.sequence];
     else if (["latest", "earliest", "last"].includes(start)) this.#start = start;
@@ -126,7 +130,7 @@ class Subscription implements Source<"topics.subscribe", Message> {
   params(credit: number): Params<"topics.subscribe"> {
     const after = this.#positionsToSend();
     const isFiltered = Object.keys(this.#fixed.headers ?? {}).length > 0;
-    const isPartial = this.#hasPruned || after.size < this.#positions.size;
+    const isPartial = this.#isAheadOfPositions || after.size < this.#positions.size;
     return {
       ...this.#fixed,
       credit,
@@ -143,6 +147,7 @@ class Subscription implements Source<"topics.subscribe", Message> {
     if (item.type === "truncated") return this.#checkGap(item);
     if (item.type !== "messages") return;
     sink.spend(item.messages.length);
+    if (!item.messages.length) this.#isAheadOfPositions = true;
     // More messages of the item's own revision may still follow.
     this.#advance(item.messages.length ? item.revision - 1 : item.revision);
     for (const message of item.messages) {
@@ -165,15 +170,19 @@ class Subscription implements Source<"topics.subscribe", Message> {
 
   /**
    * Return all positions, or a bounded number if the rest follow from a revision. The most recent ones let the
-   * member detect that a restore has rolled back messages.
+   * member detect that a restore has rolled back messages. They never make a request too large for a visitor:
+   * messages that are sent again for lack of one are dropped.
    */
   #positionsToSend(): Map<string, number> {
-    if (!this.#seenRevision && this.#start !== "last") return this.#positions;
-    const after = new Map(this.#givenTopics.map((topic) => [topic, this.#positions.get(topic) ?? 0]));
+    const hasRevision = this.#seenRevision > 0 || this.#start === "last";
+    const after = new Map([...this.#positions].filter(([topic]) => this.#givenTopics.has(topic)));
+    const mayBeVisitor = after.size <= VISITOR_POSITIONS_MAX;
+    const room = [...after.keys()].reduce((left, topic) => left - positionSize(topic), VISITOR_POSITIONS_BYTES_MAX);
     let bytes = 0;
     for (const [topic, sequence] of [...this.#positions].toReversed()) {
-      bytes += topic.length + POSITION_BYTES;
-      if (bytes > POSITIONS_BYTES_MAX) break;
+      bytes += positionSize(topic);
+      if (hasRevision && bytes > POSITIONS_BYTES_MAX) break;
+      if (mayBeVisitor && (bytes > room || after.size === VISITOR_POSITIONS_MAX)) break;
       after.set(topic, sequence);
     }
     return after;
@@ -191,7 +200,7 @@ class Subscription implements Source<"topics.subscribe", Message> {
   #advance(seen: number): void {
     let first = 0;
     if (this.#start === "revision" || this.#start === "last") first = this.#position;
-    else if (this.#start === "time" && this.#givenTopics.length) first = this.#readyRevision;
+    else if (this.#start === "time" && this.#givenTopics.size) first = this.#readyRevision;
     if (seen < first || seen <= this.#seenRevision) return;
     if (this.#start === "last" && !this.#seenRevision) {
       // The initial messages have just shown that their topics exist.
@@ -208,11 +217,11 @@ class Subscription implements Source<"topics.subscribe", Message> {
     this.#positionsMax = Infinity;
     const kept = await this.#listTopics(gone.size).catch(ignore);
     if (kept) {
-      for (const topic of [...kept, ...this.#givenTopics]) gone.delete(topic);
+      for (const topic of kept) gone.delete(topic);
       for (const [topic, sequence] of gone) {
         if (this.#positions.get(topic) !== sequence) continue;
         this.#positions.delete(topic);
-        this.#hasPruned = true;
+        this.#isAheadOfPositions = true;
       }
     }
     // Waiting until they have doubled keeps the cost per topic constant.
@@ -250,13 +259,23 @@ class Subscription implements Source<"topics.subscribe", Message> {
     const last = firstSequence - 1;
     this.#positions.set(topic, last); // This moves backwards if the topic has started over.
     if (this.#onGap) return this.#onGap(gap);
-    const message =
-      afterSequence > last
-        ? `topic "${topic}" was restored or recreated: its last message is ${last}, but message ${afterSequence} was already received`
-        : `messages ${afterSequence + 1} to ${last} of topic "${topic}" were removed by retention or a restore`;
     const details = { topic, first_sequence: firstSequence, after_sequence: afterSequence };
-    throw new CoordinatorError("topic_truncated", message, details);
+    throw new CoordinatorError("topic_truncated", describeGap(gap), details);
   }
+}
+
+function positionSize(topic: string): number {
+  return new TextEncoder().encode(topic).length + POSITION_BYTES;
+}
+
+function describeGap({ topic, firstSequence, afterSequence }: Gap): string {
+  const last = firstSequence - 1;
+  if (/[*>]/.test(topic)) {
+    return `messages may have been missed: topics that match "${topic}" may have been deleted, and the cluster no longer knows their last messages`;
+  }
+  return afterSequence > last
+    ? `topic "${topic}" was restored or recreated: its last message is ${last}, but message ${afterSequence} was already received`
+    : `messages ${afterSequence + 1} to ${last} of topic "${topic}" were removed by retention or a restore, or may have been deleted with the topic`;
 }
 
 function toMessage({ topic, sequence, revision, timestamp_ms, payload, encoding, headers }: TopicMessage): Message {

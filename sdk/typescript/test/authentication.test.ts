@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, CoordinatorError } from "../src/index.ts";
-import { hold, open, take, unique, until, url } from "./support.ts";
+import { aborted, hold, open, take, unique, until, url } from "./support.ts";
 
 const ROOT = { user: "root", password: "correct horse battery" };
 
@@ -98,4 +98,30 @@ test("a lock whose release is denied is freed, and the client's other holdings g
   await root.locks.request(name, () => {});
   await until(() => registration.registered);
   assert.equal((await root.services.discover(name)).length, 1);
+});
+
+test("after a key is replaced late, a holder and a registration still learn of their end", async (t) => {
+  const [root, name] = [await open(t, ROOT), unique()];
+  const createKey = () => root.connection.call("api_keys.create", { user: ROOT.user });
+  let key = await createKey();
+  const client = await open(t, { token: () => key.secret });
+  const { lock, release } = await hold(client, name, { ttlMs: 600_000 });
+  let refusals = 0;
+  const stream = client.connection.stream.bind(client.connection);
+  client.connection.stream = (op, params, handlers, options) => {
+    const ended = (error: CoordinatorError) => {
+      if (op === "services.watch") refusals++;
+      handlers.ended(error);
+    };
+    return stream(op, params, { ...handlers, ended }, options);
+  };
+  const registration = await client.services.register(name, { ttlMs: 600_000 });
+  await client.kv.get(name);
+  await root.connection.call("api_keys.revoke", { key: key.key });
+  await until(() => refusals >= 2); // The watch has ended, and so has the first attempt to resume it.
+  key = await createKey();
+  await root.connection.call("locks.force_release", { name, reason: "stuck" });
+  await root.connection.call("services.deregister", { service: name, instance: registration.instance });
+  await Promise.all([aborted(lock.signal), aborted(registration.signal)]);
+  await assert.rejects(release(), { code: "lock_lost" });
 });

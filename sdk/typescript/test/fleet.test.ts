@@ -28,6 +28,8 @@ class Member {
   /** How long it takes to get an answer from the leader. */
   leaderMs = 0;
   hasStandbys = true;
+  features = ["stall_detection"];
+  ttlMs = 10_000;
   handshakeMs = 1;
   handshakes = 0;
   puts = 0;
@@ -44,6 +46,11 @@ class Member {
   kill(): void {
     this.state = "down";
     for (const socket of this.sockets) socket.close();
+  }
+
+  reportSilent({ url }: Member): void {
+    const data = JSON.stringify({ type: "item", id: 1, header: {}, item: { members: [url] } });
+    for (const socket of this.sockets) if (socket.wantsReports) socket.onmessage({ data });
   }
 
   replaceCluster(): void {
@@ -78,6 +85,7 @@ function simulate(t: TestContext) {
     readyState = 1;
     bufferedAmount = 0;
     isGreeted = false;
+    wantsReports = false;
     member: Member;
     onopen?: () => void;
     onclose?: (event: object) => void;
@@ -120,14 +128,15 @@ function simulate(t: TestContext) {
       if (op === "services.register") member.registered.push(params.instance);
       if (op === "kv.put") member.puts++;
       if (op === "kv.range") return undefined;
-      if (op !== "hello") return { session: member.cluster, ttl_ms: 10_000, ttls_ms: [10_000], revision: 1 };
+      if (op !== "hello") return { session: member.cluster, ttl_ms: member.ttlMs, ttls_ms: [member.ttlMs], revision: 1 };
       if (![NO_ID, member.cluster].includes(params.cluster)) return "cluster_mismatch";
       const isStandby = member.hasStandbys && params.features.includes("standby");
       if (isStandby && leaderless_ms) return "no_leader";
       this.isGreeted = !isStandby;
+      this.wantsReports = isStandby && params.features.includes("silent_members");
       const facts = { cluster: member.cluster, member: member.url, endpoints: [member.url, ...urls], leaderless_ms };
       const limits = { max_in_flight: 256, max_request_bytes: 1 << 20 };
-      return { client: "1", resumed: true, features: isStandby ? ["standby"] : [], ...facts, ...limits };
+      return { client: "1", resumed: true, features: isStandby ? ["standby"] : member.features, ...facts, ...limits };
     }
 
     close() {
@@ -353,6 +362,22 @@ test("only a long-running client has a standby, fails over without a handshake, 
   assert.deepEqual(members.map(({ sockets }) => sockets.size), [0, 0, 0]);
 });
 
+test("a client leaves at once only if its own member is reported as silent, and does not answer", async (t) => {
+  const { members: [own, spare, other], pass, open } = simulate(t);
+  const client = open({ spread: "none" });
+  await pass(SETTLED_MS);
+  const { hello } = client;
+  spare.reportSilent(own);
+  await pass(500);
+  own.state = "frozen";
+  spare.reportSilent(other);
+  await pass(500);
+  assert.equal(client.hello, hello);
+  spare.reportSilent(own);
+  await pass(500);
+  assert.deepEqual([client.state, client.endpoint, spare.handshakes], ["connected", spare.url, 1]);
+});
+
 test("a standby does not outlive its credential", async (t) => {
   const { members, pass, open } = simulate(t);
   const client = open({ spread: "none" });
@@ -486,3 +511,21 @@ test("a learned endpoint that serves another cluster moves nothing", async (t) =
   assert.ok(members[1].handshakes);
   assert.deepEqual(members[1].registered, []);
 });
+
+for (const [title, fault, leavesAtMs] of [
+  ["serves", {}, 64_000],
+  ["cannot detect its own stalls", { features: [] }, 4000],
+  ["answers no renewals", { refusals: { "leases.keepalive": "" } }, 4000],
+] as const) {
+  test(`a slow call moves a session after ${leavesAtMs} ms from a member that ${title}`, async (t) => {
+    const { members: [member], pass, register } = simulate(t);
+    Object.assign(member, { ttlMs: 30_000 }, fault);
+    const { connection } = await register([member.url]);
+    const { hello } = connection;
+    connection.call("kv.range", { key: "" }, { timeoutMs: 100_000 }).catch(() => {});
+    await pass(leavesAtMs - 500);
+    assert.equal(connection.hello, hello);
+    await pass(1000);
+    assert.notEqual(connection.hello, hello);
+  });
+}

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { CoordinatorError } from "../src/errors.ts";
+import { CLEANUP_MS } from "../src/grants.ts";
 import { IDLE_SESSIONS_MAX } from "../src/sessions.ts";
 import { aborted, hold, open, openProxied, queued, take, unique, until } from "./support.ts";
 
@@ -232,3 +234,62 @@ test("an invalid time limit is refused", async (t) => {
     await locks.request(name, (lock) => assert.throws(() => lock.extend(timeLimitMs), refusal));
   }
 });
+
+test("a loss lasts, even while the same client holds the lock again", async (t) => {
+  const [client, name] = [await open(t), unique()];
+  const { lock, release } = await hold(client, name);
+  await client.connection.call("locks.force_release", { name, reason: "stuck" });
+  await aborted(lock.signal);
+  const next = await hold(client, name);
+  assert.throws(() => lock.extend(1), { code: "lock_lost" });
+  assert.deepEqual([lock.held, lock.signal.aborted], [false, true]);
+  await assert.rejects(client.kv.put(name, "stale", { guard: lock }), { code: "guard_failed" });
+  await assert.rejects(release(), { code: "lock_lost" });
+  await client.kv.put(name, "current", { guard: next.lock });
+});
+
+test("only a callback that outlasts its time for cleanup is reported, and only once", async (t) => {
+  const client = await open(t);
+  const [stuck, tidy] = [await hold(client, unique()), await hold(client, unique())];
+  const warnings = t.mock.method(process, "emitWarning", () => {});
+  const started = t.mock.method(globalThis, "setTimeout");
+  const cleared = t.mock.method(globalThis, "clearTimeout");
+  for (const { lock } of [stuck, tidy]) {
+    await client.connection.call("locks.force_release", { name: lock.name, reason: "stuck" });
+    await aborted(lock.signal);
+  }
+  await assert.rejects(tidy.release(), { code: "lock_lost" });
+  assert.equal(warnings.mock.callCount(), 0);
+  // Advancing all timers would also end the connection, so only those of the cleanup are fired.
+  const stopped = new Set<unknown>(cleared.mock.calls.map((call) => call.arguments[0]));
+  for (const { arguments: [fire, ms], result: timer } of started.mock.calls) {
+    if (ms !== CLEANUP_MS || stopped.has(timer)) continue;
+    assert.equal(timer!.hasRef(), false);
+    fire();
+  }
+  assert.equal(warnings.mock.callCount(), 1);
+  assert.ok(String(warnings.mock.calls[0]!.arguments[0]).includes(stuck.lock.name));
+  await assert.rejects(stuck.release(), { code: "lock_lost" });
+});
+
+for (const code of ["permission_denied", "exhausted"] as const) {
+  test(`a holder whose stream keeps failing with ${code} learns of a forced release`, async (t) => {
+    const [client, name] = [await open(t), unique()];
+    const stream = client.connection.stream.bind(client.connection);
+    client.connection.stream = (op, params, handlers, options) => {
+      const handle = stream(op, params, {
+        ...handlers,
+        opened: (...answer) => {
+          if (op === "locks.acquire") handlers.opened?.(...answer);
+          handle.cancel();
+          handlers.ended(new CoordinatorError(code, "refused"));
+        },
+      }, options);
+      return handle;
+    };
+    const { lock, release } = await hold(client, name, { ttlMs: code === "exhausted" ? 600_000 : 2000 });
+    await client.connection.call("locks.force_release", { name, reason: "stuck" });
+    await aborted(lock.signal);
+    await assert.rejects(release(), { code: "lock_lost", message: code === "exhausted" ? /stuck/ : /refused/ });
+  });
+}

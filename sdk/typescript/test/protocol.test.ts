@@ -259,7 +259,7 @@ test("a subscription lists no more topics than it has positions", async (t) => {
 
 test("a subscription drops the positions of deleted topics, and then resumes by revision", async (t) => {
   const { next } = scripted(t);
-  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: { given: 7 } });
+  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: { given: 7, gone: 3 } });
   const request = await next("topics.subscribe");
   request.answer(null);
   request.item({ type: "ready", revision: 1, clock_ms: 1 });
@@ -267,15 +267,44 @@ test("a subscription drops the positions of deleted topics, and then resumes by 
   let revision = 1;
   const deliver = (topic: string, sequence = 1) =>
     request.item({ type: "messages", revision: ++revision, messages: [{ topic, sequence, payload: "", headers: {} }] });
-  for (let count = 0; count <= POSITIONS_UNCHECKED_MAX; count++) deliver(`t${count}`);
+  for (let count = 0; count < POSITIONS_UNCHECKED_MAX - 1; count++) deliver(`t${count}`);
   deliver("newest");
-  (await next("topics.list")).answer({ topics: [{ topic: "t0" }], next: "more" });
+  (await next("topics.list")).answer({ topics: [{ topic: "given" }, { topic: "t0" }], next: "more" });
   deliver("t2", 2);
   (await next("topics.list")).answer({ topics: [{ topic: "t1" }], next: "" });
   await turn();
   request.socket.close();
   const { after, seen_revision } = (await next("topics.subscribe")).params;
   assert.deepEqual([after, seen_revision], [{ given: 7, t0: 1, t1: 1, t2: 2, newest: 1 }, revision - 1]);
+});
+
+test("a subscription resumes with no more positions than a visitor may send", async (t) => {
+  const { next } = scripted(t);
+  const given = Object.fromEntries(Array.from({ length: 8191 }, (_, count) => [`t${count}`, 1]));
+  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: given });
+  const request = await next("topics.subscribe");
+  request.answer(null);
+  request.item({ type: "ready", revision: 1, clock_ms: 1 });
+  await opening;
+  const messages = ["older", "newer"].map((topic) => ({ topic, sequence: 1, payload: "", headers: {} }));
+  request.item({ type: "messages", revision: 9, messages });
+  await next("topics.list");
+  request.socket.close();
+  const { after, seen_revision } = (await next("topics.subscribe")).params;
+  assert.deepEqual([after, seen_revision], [{ ...given, newer: 1 }, 8]);
+});
+
+test("a subscription resumes from the progress that it was sent", async (t) => {
+  const { next } = scripted(t);
+  const opening = (await open(t, { endpoints: A })).topics.subscribe("quiet");
+  const request = await next("topics.subscribe");
+  request.answer(null);
+  request.item({ type: "ready", revision: 1, clock_ms: 1 });
+  await opening;
+  request.item({ type: "messages", revision: 9, messages: [] });
+  await turn();
+  request.socket.close();
+  assert.equal((await next("topics.subscribe")).params.seen_revision, 9);
 });
 
 for (const direction of ["download", "upload"]) {

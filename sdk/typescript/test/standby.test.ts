@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { FIRST_MS } from "../src/connection/standby.ts";
-import { hold, members, open, Proxy, take, unique, until } from "./support.ts";
+import { FIRST_MS, Standby } from "../src/connection/standby.ts";
+import { hold, members, open, pause, Proxy, take, unique, until } from "./support.ts";
 
 const ttlMs = 600_000;
 
@@ -42,4 +42,18 @@ test("a client moves through its standby, and keeps its streams, its lock and it
   assert.deepEqual((await take(subscription, sent.length + 1)).map(({ payload }) => payload), [...sent, "last"]);
   await Promise.all([blocker.release(), own.release(), ...waits]);
   assert.deepEqual(order, ["client", "other"]);
+});
+
+test("a client leaves a frozen member on the cluster's report", async (t) => {
+  const tick = t.mock.method(Standby.prototype, "tick");
+  const client = await open(t, { endpoints: [members[0]!.url, members[1]!.url], spread: "none" });
+  age(t);
+  await until(() => (tick.mock.calls.at(-1)?.this as Standby | undefined)?.endpoint);
+  await client.connection.call("ping", {});
+  // The client's clock stops before any of its own timeouts can pass, and runs slowly until then.
+  const [monotonic, began] = [performance.now.bind(performance), performance.now()];
+  t.mock.method(performance, "now", () => began + Math.min((monotonic() - began) / 4, 2900));
+  const resume = pause(t, members.slice(0, 1));
+  await until(() => client.connection.endpoint === members[1]!.url);
+  resume();
 });

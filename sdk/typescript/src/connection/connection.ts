@@ -24,6 +24,8 @@ const TICK_MS = 100;
 const CALL_TIMEOUT_MS = 30_000;
 /** How long a member may be silent; it is pinged after half of that. */
 const SILENCE_MS = 6000;
+/** How long a member that the cluster reports as silent gets to answer a ping. */
+const SUSPECT_MS = 250;
 /** A client that only receives sends a ping this often, as a download delays the member's pings. */
 const UNHEARD_MS = 5000;
 /** A message that takes longer to arrive shows that calls wait for the link, not for the member. */
@@ -117,6 +119,8 @@ export class Connection {
   #heardAt = 0;
   #pingedAt = 0;
   #greetedAt = 0;
+  /** When the member is given up after a report of its silence; infinite once it is heard from. */
+  #leaveAt = Infinity;
   #isFlushDue = false;
   /** Whether calls wait for a new token. */
   #needsToken = false;
@@ -143,6 +147,7 @@ export class Connection {
       token: () => this.#authentication.token,
       mayMove: () => this.#conversation.mayMove,
       moveTo: (endpoint) => this.#moveTo(endpoint),
+      suspect: () => this.#suspect(),
     });
     this.#ticker = setInterval(() => this.#tick(), TICK_MS);
     this.#connector.start(0);
@@ -402,13 +407,14 @@ export class Connection {
   #onMessage(message: ServerMessage): void {
     const [previous, line, { header }] = [this.#header, this.#line, message];
     this.#heardAt = performance.now();
+    this.#leaveAt = Infinity;
     this.#header = header;
     this.#observe(this.endpoint, message);
 
     if (message.type === "result") this.#conversation.onResult(message.id, message.result, message.revision);
     else if (message.type === "item") this.#conversation.onItem(message.id, message.item);
     // This is how a member confirms that an upload is still arriving.
-    else if (message.type === "header") this.#conversation.slowTransferAt = now();
+    else if (message.type === "header") this.#conversation.busyAt = now();
     else if (message.type === "error" && message.id !== null) {
       const { code, message: text, details } = message.error;
       this.#onError(message.id, new CoordinatorError(code, text, details));
@@ -419,7 +425,8 @@ export class Connection {
 
   #onProgress(elapsedMs: number): void {
     this.#heardAt = performance.now();
-    if (elapsedMs >= SLOW_MESSAGE_MS) this.#conversation.slowTransferAt = now();
+    this.#leaveAt = Infinity;
+    if (elapsedMs >= SLOW_MESSAGE_MS) this.#conversation.busyAt = now();
   }
 
   #onError(id: number, error: CoordinatorError): void {
@@ -459,16 +466,36 @@ export class Connection {
 
   // Timers
 
+  /**
+   * While a member that detects its own stalls renews sessions, no other one would be faster. A move would risk the
+   * sessions, because a greeting waits for a commit, as a slow call does.
+   */
+  get #detectsStalls(): boolean {
+    return this.#hello?.features.includes("stall_detection") ?? false;
+  }
+
+  /** Whether sessions should renew early, to show that the member serves although a call is slow. @internal */
+  get _wantsRenewal(): boolean {
+    return this.#detectsStalls && this.#conversation.hasSlowCall;
+  }
+
   #tick(): void {
     this.#conversation.expire(() => this.obstacle);
     if (!this.#hello) return;
     if (now() >= this.#authentication.renewAt) void this.#renewToken();
     const leaderlessMs = this.#header?.leaderless_ms;
+    const servingAt = this.#detectsStalls ? this.#conversation.renewedAt : -Infinity;
     if (leaderlessMs) this.#standby.search(leaderlessMs + performance.now() - this.#heardAt);
-    else if (this.#conversation.checkStuck() && this.endpoints.length > 1) this.failOver();
+    else if (this.#conversation.checkStuck(servingAt) && this.endpoints.length > 1) this.failOver();
     else this.#standby.tick();
     this.#checkSilence();
     this.#flushSoon();
+  }
+
+  #suspect(): void {
+    if (!this.#line) return;
+    this.#leaveAt = Math.min(this.#leaveAt, performance.now() + SUSPECT_MS);
+    this.#sendNow(this.#line, "ping", {}).catch(ignore);
   }
 
   /** Ping a silent member, and leave it if it does not answer. */
@@ -476,7 +503,9 @@ export class Connection {
     if (!this.#line) return;
     const time = performance.now();
     const limit = Math.min(SILENCE_MS, this.shortestTtlMs() / 2) / 2;
-    if (this.#pingedAt > this.#heardAt) {
+    if (time >= this.#leaveAt) {
+      this.#onLost(lost(`${this.endpoint} has stopped responding to this client and to the leader`));
+    } else if (this.#pingedAt > this.#heardAt) {
       if (time - this.#pingedAt > limit) this.#onLost(lost(`${this.endpoint} has stopped responding`));
     } else if (time - this.#heardAt > limit) {
       this.#pingedAt = time;
@@ -594,6 +623,7 @@ export class Connection {
     this.#line = this.#hello = this.#header = undefined;
     this.#needsToken = false;
     this.#pingedAt = 0;
+    this.#leaveAt = Infinity;
   }
 
   #setState(state: ConnectionState, error: CoordinatorError | undefined): void {

@@ -14,6 +14,10 @@ export const WINDOW_MAX = 256;
 /** How long a member may leave a call unanswered before the client tries another; doubled after each move. */
 const STUCK_MS = 4000;
 const STUCK_DOUBLINGS_MAX = 4;
+/** After this long, a call is stuck even at a member that is known to serve. */
+const STUCK_MS_MAX = 64_000;
+/** After this long, the client checks whether the member serves, before the call counts as stuck. */
+export const SLOW_CALL_MS = STUCK_MS / 2;
 /** This refusal is the stored outcome of its id, so it proves that no attempt was applied. */
 const OLD_AUTH_REVISION = "etcdserver: revision of auth store is old";
 /** Refusals that a member may send before it looks up the outcome of an earlier attempt. */
@@ -111,8 +115,10 @@ export class Call {
 }
 
 export class Conversation {
-  /** When the link was last busy with a large message, which another member would restart. */
-  slowTransferAt = -Infinity;
+  /** When the member was last busy with a large message or a backlog, which another member would restart. */
+  busyAt = -Infinity;
+  /** When the last acknowledged renewal was sent. */
+  renewedAt = -Infinity;
   /** Whether the cluster has forgotten this client, which must greet again before its next change. */
   isForgotten = false;
   #nextId = 1;
@@ -239,6 +245,9 @@ export class Conversation {
   onResult(id: number, result: unknown, revision: number): void {
     const call = this.#byId.get(id);
     if (!call) return;
+    // The member is working off a backlog of streams, which a move would start again.
+    if (call.hasStream && call.request.mode === "read" && now() - call.sentAt > STUCK_MS / 2) this.busyAt = now();
+    if (call.request.op === "leases.keepalive") this.renewedAt = Math.max(this.renewedAt, call.sentAt);
     this.#enter(call, call.hasStream ? "streaming" : "ended");
     call.request.resolve(result, revision);
   }
@@ -306,13 +315,27 @@ export class Conversation {
     }
   }
 
-  /** Whether the member has left a call unanswered for too long; counts a move for each such call. */
-  checkStuck(): boolean {
+  /** Whether a call has been unanswered for `SLOW_CALL_MS`. */
+  get hasSlowCall(): boolean {
+    const cutoff = now() - SLOW_CALL_MS;
+    for (const call of this.#byId.values()) {
+      if (call.isSent && call.request.mode !== "once" && call.sentAt <= cutoff) return true;
+    }
+    return false;
+  }
+
+  /**
+   * Whether the member has left a call unanswered for too long; counts a move for each such call.
+   * The wait restarts at `servingAt`, when the member was last known to serve.
+   */
+  checkStuck(servingAt: number): boolean {
     const time = now();
     let isStuck = false;
     for (const call of this.#byId.values()) {
       const limit = STUCK_MS * 2 ** Math.min(call.moves, STUCK_DOUBLINGS_MAX);
-      if (call.isSent && call.request.mode !== "once" && time - Math.max(call.sentAt, this.slowTransferAt) >= limit) {
+      const waited = time - Math.max(call.sentAt, this.busyAt);
+      if (!call.isSent || call.request.mode === "once" || waited < limit) continue;
+      if (time - servingAt >= limit || waited >= STUCK_MS_MAX) {
         call.moves++;
         isStuck = true;
       }

@@ -3,6 +3,7 @@
  *
  * A fleet's TLS handshakes do not fit into one TTL. So a client that has run for a while opens a *standby* to
  * another member, which only needs a greeting to become its connection. Only a member with a leader accepts one.
+ * The cluster also reports silent members on it, so that the client need not wait for its own timeouts.
  *
  * Each client ranks its endpoints at random, starts with the best, and keeps the standby at the best one that it is
  * not using. If that ranks above the current endpoint, the client moves there, so a restarted member gets its
@@ -45,6 +46,8 @@ interface Host {
   /** Whether the client can change its member without losing an item of a stream. */
   mayMove(): boolean;
   moveTo(endpoint: string): void;
+  /** Test the current member at once, because the cluster reports it as silent. */
+  suspect(): void;
 }
 
 export class Standby {
@@ -193,7 +196,7 @@ export class Standby {
         const token = this.#host.token();
         if (token) line.ask("auth.reauthenticate", { token }).catch(ignore);
         // With `alone`, a member that does not know standbys answers even without a leader.
-        return line.ask("hello", { cluster: this.#host.cluster(), features: ["standby", "alone"] });
+        return line.ask("hello", { cluster: this.#host.cluster(), features: ["standby", "alone", "silent_members"] });
       });
       if (!isOurs()) return false;
       if (hello.features.includes("standby") && hello.member !== this.#hello?.member) this.#keep(line);
@@ -215,6 +218,11 @@ export class Standby {
     if (line !== this.#line) this.close();
     this.#probes.delete(line.endpoint);
     this.#line = line;
+    line.onMessage = (message) => {
+      if (message.type !== "item" || !this.#hello) return;
+      const { members } = message.item as { members: string[] };
+      if (members.includes(this.#hello.member)) this.#host.suspect();
+    };
     line.onFailure = () => {
       if (this.#dueAt < Infinity) this.#dueAt = Math.min(this.#dueAt, now() + between(NEXT_MS));
     };

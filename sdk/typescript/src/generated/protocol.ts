@@ -171,6 +171,7 @@ export interface ClusterFinding {
   namespace: string;
   name: string;
   command: string;
+  observer: string;
 }
 
 export type ClusterFindings = Record<string, never>;
