@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.child import Child
+from coordinator.cli.child import Child, kill_after_loss
 from coordinator.cli.errors import CommandError
 from coordinator_sdk.errors import OutcomeUnknown
 
@@ -45,10 +45,10 @@ async def hold(
     """
     name, code = f"{noun} {grant.name!r}", None
     if command:
-        child = await Child.start(command, environment)
-        code = await child.wait_while_held(
-            context, grant.lost, lambda: f"{name} was lost: {grant.reason_lost}"
-        )
+        async with Child.supervised(command, environment, kill_after_loss(context)) as child:
+            code = await child.wait_while_held(
+                context, grant.lost, lambda: f"{name} was lost: {grant.reason_lost}"
+            )
         if grant.lost.is_set():
             end = "continued without it" if context.flags.on_lost == "ignore" else "was stopped"
             raise CommandError(f"{name} was lost, and {command[0]!r} {end}")

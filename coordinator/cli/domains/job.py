@@ -8,7 +8,7 @@ import signal
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.child import Child, loss_flags
+from coordinator.cli.child import Child, finish, kill_after_loss, loss_flags
 from coordinator.cli.command import CommandSet, Context, reads, worker_flags
 from coordinator.cli.domains import listing
 from coordinator.cli.errors import CommandError
@@ -111,22 +111,22 @@ async def _perform(context: Context, command: list[str], run: Run) -> None:
     """
     environment = {"COORD_JOB_TOKEN": str(run.token), "COORD_JOB_NAME": run.name}
     context.signals.catch()  # A signal during the start is for the command, too.
-    child = await Child.start(command, environment)
-    ending = asyncio.ensure_future(
-        child.wait_while_held(
-            context,
-            run.lost,
-            lambda: f"job {run.name!r} was lost: {run.reason_lost}",
-            context.flags.grace,
+    async with Child.supervised(command, environment, kill_after_loss(context)) as child:
+        ending = asyncio.ensure_future(
+            child.wait_while_held(
+                context,
+                run.lost,
+                lambda: f"job {run.name!r} was lost: {run.reason_lost}",
+                context.flags.grace,
+            )
         )
-    )
-    try:
-        code = await asyncio.shield(ending)
-    except asyncio.CancelledError:
-        if not run.lost.is_set():  # The time limit has passed.
-            await child.stop(signal.SIGTERM, context.flags.kill_after)
-        await ending
-        raise
+        try:
+            code = await asyncio.shield(ending)
+        except asyncio.CancelledError:
+            if not run.lost.is_set():  # The time limit has passed.
+                await finish(child.stop(context.flags.kill_after))
+            await finish(ending)
+            raise
     has_finished = context.signals.number == signal.SIGTERM and not (code or child.was_signalled)
     if context.signals.number and not has_finished:
         # The signal was for this process and is no failure of the job: another process runs it.

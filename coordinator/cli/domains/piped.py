@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import re
 import shutil
-import signal
 from typing import TYPE_CHECKING
 
-from coordinator.cli.child import NOT_EXECUTABLE, exit_status, not_found, spawn
+from coordinator.cli.child import NOT_EXECUTABLE, Child, not_found
 from coordinator.cli.errors import CommandError
 
 if TYPE_CHECKING:
@@ -66,26 +64,8 @@ async def run_piped(
     """
     pipe = asyncio.subprocess.PIPE
     stdout = pipe if wants_output else None
-    process = await spawn(command, environment, stdin=pipe, stdout=stdout, process_group=0)
-    try:
-        output, _ = await process.communicate(payload)
-    except asyncio.CancelledError:
-        if process.returncode is None:
-            await _stop(process)
-        raise
-    return await exit_status(process), output or b""
-
-
-async def _stop(process: asyncio.subprocess.Process) -> None:
-    """End a command and its children, and wait for that even if the caller is cancelled again."""
-
-    def send(number: int) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, number)
-
-    send(signal.SIGTERM)
-    killing = asyncio.get_running_loop().call_later(KILL_AFTER_SECONDS, send, signal.SIGKILL)
-    while process.returncode is None:
-        with contextlib.suppress(asyncio.CancelledError):  # The caller raises the first one.
-            await process.wait()
-    killing.cancel()
+    async with Child.supervised(
+        command, environment, KILL_AFTER_SECONDS, stdin=pipe, stdout=stdout
+    ) as child:
+        output = await child.communicate(payload)
+        return await child.wait(), output

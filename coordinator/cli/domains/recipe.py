@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator.cli import output
-from coordinator.cli.child import Child
+from coordinator.cli.child import Child, kill_after_loss
 from coordinator.cli.domains import holding
 from coordinator.cli.errors import CommandError
 from coordinator.cli.keys import kv
@@ -101,8 +101,8 @@ async def lock(context: Context, client: Client, name: str, command: list[str]) 
             "ETCD_LOCK_KEY": claim.key.decode("utf-8", "surrogateescape"),
             "ETCD_LOCK_REV": str(claim.revision),
         }
-        child = await Child.start(command, environment)
-        code = await child.wait_while_held(context, claim.lease.lost, lambda: "session expired")
+        async with Child.supervised(command, environment, kill_after_loss(context)) as child:
+            code = await child.wait_while_held(context, claim.lease.lost, lambda: "session expired")
         if claim.lease.lost.is_set():
             raise CommandError("session expired")
         if code:

@@ -6,9 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.child import Child
+from coordinator.cli.child import SERVER_KILL_AFTER_SECONDS, Child
 from coordinator.cli.domains.run_reports import Reports
-from coordinator.cli.domains.run_watchdog import watchdog
 from coordinator.cli.domains.service import registration_flags, registration_options
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, seconds
@@ -52,14 +51,10 @@ async def run(context: Context) -> int:
     client = context.client(waits=flags.required)
     options = registration_options(flags) | {"address": flags.address}
     served = ServedPort(client, service, flags.port, **options)
-    async with (
-        client,
-        Reports(served, service, options) as reports,
-        watchdog(reports.folder) as stop_if_killed,
-    ):
-        child = await Child.start(command, {SERVICE_VARIABLE: service, **reports.environment})
-        stop_if_killed(child.kill_target)
-        async with served:
+    async with client, Reports(served, service, options) as reports:
+        environment = {SERVICE_VARIABLE: service, **reports.environment}
+        server = Child.supervised(command, environment, SERVER_KILL_AFTER_SECONDS, reports.folder)
+        async with server as child, served:
             code = await child.wait_and_forward(context.signals, partial(served.drain, flags.drain))
         if served.registration is None:
             output.notify(f"{command[0]} exited before port {flags.port} was registered")

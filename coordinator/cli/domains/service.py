@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
-from coordinator.cli.child import Child
+from coordinator.cli.child import SERVER_KILL_AFTER_SECONDS, Child
 from coordinator.cli.domains import listing
 from coordinator.cli.domains.check_command import run_check
 from coordinator.cli.errors import UsageError
@@ -221,13 +221,14 @@ async def register(context: Context) -> int | None:
                 f"instance {output.clean(registration.instance)} registered",
             )
             if len(args) > 2:
-                child = await Child.start(
+                async with Child.supervised(
                     args[2:],
                     {SERVICE_VARIABLE: args[0], "COORD_SERVICE_INSTANCE": registration.instance},
-                )
-                return await child.wait_and_forward(
-                    context.signals, partial(_drain_briefly, registration)
-                )
+                    SERVER_KILL_AFTER_SECONDS,
+                ) as child:
+                    return await child.wait_and_forward(
+                        context.signals, partial(_drain_briefly, registration)
+                    )
             await context.signals.catch().get()
             if registration.status != DRAINING:
                 await registration.drain()

@@ -185,6 +185,8 @@ async def subscribe(context: Context) -> None:
 
 def gap_notice(gap: TopicGap) -> str:
     """Explain why a subscription does not continue with the next sequence."""
+    if "*" in gap.topic or ">" in gap.topic:
+        return f"{output.clean(gap.topic)}: messages of deleted topics may have been missed"
     cause = "retention removed messages before they were read"
     if gap.after_sequence >= gap.first_sequence:
         cause = (
