@@ -165,6 +165,10 @@ class _TestedNode(Node):
         """Propose a command without its send time, which is wrong once time has been skipped."""
         super().propose(body, **{**context, "sent_ms": 0})
 
+    def _stall_clock_ms(self) -> int:
+        """Leave out skipped time, which would make every pending write look slow."""
+        return self.replica.now_ms - self._test_environment.ahead_ms
+
     def next_due_ms(self, renewed: Collection[int]) -> int | None:
         """Return the milliseconds until the next expiry, timer or planned run, or None.
 

@@ -6,7 +6,6 @@ redirects, and treat the status 429 as a warning.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 from functools import cache
 from http.client import responses
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
 from coordinator.agent.definitions import split_target
+from coordinator.net.lookups import dial_timeout
 from coordinator.net.probing import Output, connected, read_output, read_status, tls_context
 from coordinator_sdk.protocol.services import (
     CRITICAL,
@@ -27,6 +27,8 @@ from coordinator_sdk.protocol.services import (
 )
 
 if TYPE_CHECKING:
+    import asyncio
+
     from coordinator.agent.definitions import CheckDefinition
     from coordinator.domains.services.dialing import Dialer
 
@@ -41,7 +43,7 @@ async def probe(check: CheckDefinition) -> tuple[str, str]:
     """Run a check; return its status and its output."""
     title = f"{check.kind.upper()} {_without_password(check.target)}"
     try:
-        async with asyncio.timeout(check.timeout) as limit:
+        async with dial_timeout(check.timeout) as limit:
             if check.kind == HTTP:
                 status, text = await _probe_http(check, limit)
             else:

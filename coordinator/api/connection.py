@@ -20,6 +20,7 @@ from msgspec import Raw, Struct
 from coordinator.api.error_wording import for_client
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.settings import Limits
+from coordinator.api.limits.stream_memory import stream_bytes
 from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
@@ -436,6 +437,8 @@ class Connection(Responder):
         """
         if not is_admitted:
             self.admit_stream(id)
+            if self.quota_use is not None and self.quota_use.is_visitor:
+                self.quota_use.charge(id, stream_bytes(request))
         previous = self.streams.get(id)
         if previous is not None:
             previous.cancel()
@@ -454,6 +457,7 @@ class Connection(Responder):
         stream = self.streams.pop(id, None)
         self.requests.pop(id, None)
         if stream is not None and self.quota_use is not None:
+            self.quota_use.refund(id)
             self.quota_use.hold(len(self.streams))
         return stream
 
@@ -480,6 +484,7 @@ class Connection(Responder):
         if self._expiry is not None:
             self._expiry.cancel()
         streams, self.streams = self.streams, {}
+        self.requests.clear()
         if self.quota_use is not None:
             self.quota_use.hold(0)
         for stream in streams.values():

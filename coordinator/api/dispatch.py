@@ -21,11 +21,12 @@ from coordinator.api.connection import Connection, OneCall
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.large_changes import COUNTED_CHANGES, SMALL_BYTES, LargeChangeBudget
 from coordinator.api.limits.settings import Limits
+from coordinator.api.limits.untrusted import is_kept_from_log, untrusted_account
 from coordinator.api.listing import Lister
 from coordinator.api.login.authentication import address_of
 from coordinator.api.login.authorization import authorize, redact
 from coordinator.api.login.caller import Caller
-from coordinator.api.login.visitors import is_visitor, refuse_change
+from coordinator.api.login.visitors import refuse_change
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.operation_times import OperationTimes
 from coordinator.api.reading import KeyRange, NowView, View, filled, fresh, past_view
@@ -224,22 +225,22 @@ class Dispatcher:
 
         def serve(connection: Connection, id: int, body: Any) -> None:
             count[0] += 1
-            if is_visitor(node, connection.caller):
+            if connection.caller.actor and is_kept_from_log(node, connection.caller):
                 # The caller may have got a permission that this member has yet to apply.
-                work = partial(start, connection, id, body, connection.sent_ms, was_visitor=True)
+                work = partial(start, connection, id, body, connection.sent_ms, was_barred=True)
                 node.read(partial(_after_catching_up, connection, id, work))
             else:
                 start(connection, id, body, connection.sent_ms)
 
         def start(
-            connection: Connection, id: int, body: Any, sent_ms: int, *, was_visitor: bool = False
+            connection: Connection, id: int, body: Any, sent_ms: int, *, was_barred: bool = False
         ) -> None:
             try:
                 if not connection.caller.actor and node.machine.auth.enabled:
                     raise Unauthenticated(USER_EMPTY)
                 if check is not None:
                     check(body)
-                if was_visitor and is_visitor(node, connection.caller):
+                if was_barred and is_kept_from_log(node, connection.caller):
                     refuse_change(node, connection.caller, body)
                 if admit is not None:
                     admit(connection, id, body)
@@ -328,7 +329,18 @@ def _after_catching_up(
     connection: Connection, id: int, work: Callable[[], None], error: CoordinatorError | None
 ) -> None:
     """Start a change that has waited for a read, or refuse it if the read has failed."""
-    connection.after_read(id, work, None if error is None else retry_error(connection, id, error))
+    _after_read(connection, id, work, None if error is None else retry_error(connection, id, error))
+
+
+def _after_read(
+    connection: Connection, id: int, work: Callable[[], None], error: CoordinatorError | None
+) -> None:
+    """Continue a request that has waited; an untrusted caller also waits for its turn."""
+    node = connection.node
+    if account := untrusted_account(node, connection.caller):
+        node.untrusted_turns.run(account, partial(connection.after_read, id, work, error))
+    else:
+        connection.after_read(id, work, error)
 
 
 def applied(connection: Connection, id: int, outcome: Outcome) -> None:
@@ -451,7 +463,7 @@ def _live(operation: Live, check: Check | None, count: list[int]) -> Serve:
         if must_be_fresh or not (is_exempt or (at_once and _is_authorized(connection, body))):
             # This member may not have applied the requested state, or the caller's permission, yet.
             work = partial(_serve_authorized, inner, connection, id, body)
-            node.read(partial(connection.after_read, id, work))
+            node.read(partial(_after_read, connection, id, work))
         else:
             inner(connection, id, body)
 
@@ -485,7 +497,7 @@ def _query(kind: type[Any], answer: Serve, check: Check | None, count: list[int]
         if check is not None:
             check(body)
         work = partial(_answer_unless_full, answer, connection, id, body)
-        done = partial(connection.after_read, id, work)
+        done = partial(_after_read, connection, id, work)
         if may_be_stale and body.serializable:
             connection.node.read(done, serializable=True, max_staleness_ms=body.max_staleness_ms)
         else:
@@ -497,7 +509,7 @@ def _query(kind: type[Any], answer: Serve, check: Check | None, count: list[int]
 def _answer_unless_full(answer: Serve, connection: Connection, id: int, body: Any) -> None:
     """Answer now, or once the client has read what was sent before."""
     retry = partial(_answer_unless_full, answer, connection, id, body)
-    if not connection.defer(partial(connection.after_read, id, retry, None)):
+    if not connection.defer(partial(_after_read, connection, id, retry, None)):
         answer(connection, id, body)
 
 

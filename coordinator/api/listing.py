@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, get_origin
+from typing import TYPE_CHECKING, Any, Final, cast, get_origin
 
 import msgspec
 from msgspec import Struct
@@ -17,12 +17,15 @@ from coordinator.state.keyspace.ranges import Steps
 from coordinator_sdk.protocol.requests import answer_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.api.answer_cache import AnswerStore
     from coordinator.api.connection import Connection
     from coordinator.api.reading import KeyRange, View
     from coordinator.api.registry import ListQuery
     from coordinator.node.node import Node
     from coordinator.state.permissions.rules import Requester
+    from coordinator_sdk.protocol.kv import KeyValue
 
 PAGE_BYTES: Final = 1 << 20
 """A page ends at this size, whatever its ``limit``."""
@@ -34,6 +37,26 @@ def list_field(answer: type[Any]) -> str:
     return next(
         field.name for field in msgspec.structs.fields(answer) if get_origin(field.type) is list
     )
+
+
+def _overlaps(ranges: list[KeyRange], start: bytes, end: bytes) -> list[KeyRange]:
+    clipped = ((max(start, lower), min(end, upper)) for lower, upper in ranges)
+    return [(lower, upper) for lower, upper in clipped if lower < upper]
+
+
+class _NarrowedView:
+    """A view whose long scans skip everything outside some key ranges."""
+
+    def __init__(self, view: View, ranges: list[KeyRange]) -> None:
+        self._view = view
+        self._ranges = ranges
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._view, name)
+
+    def chunks(self, start: bytes, end: bytes) -> Iterator[list[KeyValue]]:
+        for overlap in _overlaps(self._ranges, start, end):
+            yield from self._view.chunks(*overlap)
 
 
 class Lister:
@@ -85,6 +108,13 @@ class Lister:
         assert self._listing.ranges is not None
         return self._listing.ranges(body)
 
+    def _visible(self, requester: Requester | None, body: Any) -> list[KeyRange] | None:
+        """Return the only key ranges that are scanned for a requester; None for all."""
+        ranges_of = self._listing.visitor_ranges
+        if ranges_of is None or requester is None or not requester.rights.is_visitor:
+            return None
+        return ranges_of(body, requester)
+
     async def _answer_in_turns(
         self, connection: Connection, id: int, body: Any, gathered: tuple[int, Struct] | None
     ) -> None:
@@ -104,7 +134,11 @@ class Lister:
 
     async def _answer_past(self, connection: Connection, id: int, body: Any) -> None:
         node = connection.node
-        view = await past_view(node, self._ranges(body), body.revision)
+        ranges = self._ranges(body)
+        visible = self._visible(authorize(node, connection.caller, body), body)
+        if visible is not None:
+            ranges = [overlap for each in ranges for overlap in _overlaps(visible, *each)]
+        view = await past_view(node, ranges, body.revision)
         requester = authorize(node, connection.caller, body)
         result = await in_steps(node, view, self._gather(node, view, requester, body))
         await connection.answer_long(id, node.revision, result)
@@ -125,6 +159,8 @@ class Lister:
         fields: dict[str, Any] = {"revision": view.revision} if self._has_revision else {}
         items: list[Any] = []
         size, size_of = 0, self._listing.size_of
+        if (visible := self._visible(requester, body)) is not None:
+            view = cast("View", _NarrowedView(view, visible))
         if requester is not None and self._listing.items_for is not None:
             batches = self._listing.items_for(view, body, requester)
         else:

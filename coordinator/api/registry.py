@@ -172,6 +172,8 @@ class ListQuery(_Operation):
             on nothing but the records in ``ranges``. Their HTTP route also supports ``ETag``.
         items_for: Replaces ``items`` while authentication is on, if hidden records must be left
             out before an item is computed. Also takes the requester.
+        visitor_ranges: Returns the sorted key ranges outside of which a visitor can see nothing,
+            given the request and the requester. Only these are scanned for a visitor.
     """
 
     items: Callable[[View, Any], Iterator[list[Any]]]
@@ -182,6 +184,7 @@ class ListQuery(_Operation):
     size_of: Callable[[Any], int] | None = None
     is_cached: bool = False
     items_for: Callable[[View, Any, Requester], Iterator[list[Any]]] | None = None
+    visitor_ranges: Callable[[Any, Requester], list[KeyRange]] | None = None
 
 
 Operation = Change | Query | Live | ListQuery

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 import httptools
 
+from coordinator.net.lookups import connect_in_order, resolve
+
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
@@ -39,8 +41,8 @@ async def connected(
     host: str, port: int, tls: ssl.SSLContext | None = None, name: str = ""
 ) -> AsyncIterator[Streams]:
     """Open a connection for one request; the certificate must match ``name``, or else ``host``."""
-    server_name = (name or host) if tls else None
-    reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=server_name)
+    targets = await resolve(host, port)
+    reader, writer = await connect_in_order(asyncio.open_connection, targets, tls, name or host)
     try:
         if writer.get_extra_info("sockname") == writer.get_extra_info("peername"):
             # Dialling a closed local port can connect the socket to itself.

@@ -17,6 +17,7 @@ from coordinator.node.faults.comparison import Comparison
 from coordinator.node.peers.member_status import StatusExchange
 from coordinator.node.peers.outbox import Outbox
 from coordinator.node.peers.relay import Relay
+from coordinator.node.peers.silence_reports import SilenceReports
 from coordinator.node.persistence import Persistence
 from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.upgrade import Upgrade
@@ -29,7 +30,8 @@ from coordinator_sdk.errors import NotApplied
 if TYPE_CHECKING:
     from coordinator.net.peers.interfaces import Links
     from coordinator.net.peers.traffic import LinkState
-    from coordinator.node.faults.leader_state import LeaderState
+    from coordinator.node.faults.serving import ServingState
+    from coordinator.node.faults.stall import Progress
     from coordinator.node.opened import OpenedMember
     from coordinator.replica.effects import Append, Proposal
     from coordinator.wire.raft import Message
@@ -94,17 +96,20 @@ class ClusterView(ABC):
     Attributes:
         engine: What keeps the log, as ``--engine`` names it.
         membership: Transfers leadership.
-        leader_watch: Whether writes and linearizable reads are possible here.
+        leader_watch: Whether this member serves.
+        stall_limit_ms: How long committed entries may wait here while the others are quick.
         comparison: Checks that all members have the same state.
         statuses: The status of the other members, fetched on demand.
         relay: Carries messages of the domains that are not commands, such as signals.
+        silence_reports: Tells standby connections about silent members; unused with a shared log.
         sync_times: Durations of log syncs; empty with a shared log, which its own system syncs.
         commit_times: Durations of state database transactions.
     """
 
     engine: str
     membership: LeaderTransfer
-    leader_watch: LeaderState
+    leader_watch: ServingState
+    stall_limit_ms: int
 
     def __init__(self, booted: OpenedMember, links: Links, host: ClusterHost) -> None:
         self._host = host
@@ -116,6 +121,7 @@ class ClusterView(ABC):
         self.comparison = Comparison(replica, outbox, is_linked=links.is_linked, schedule=schedule)
         self.statuses = StatusExchange(outbox, schedule, asyncio.get_running_loop().time)
         self.relay = Relay(links)
+        self.silence_reports = SilenceReports(self.relay)
         self.sync_times = host.environment.sync_times
         self.commit_times = host.environment.commit_times
         self._upgrade = Upgrade(replica, booted.directory, on_failure=host.on_failure)
@@ -185,8 +191,8 @@ class ClusterView(ABC):
         return []
 
     @abstractmethod
-    def reaches_leader(self) -> bool:
-        """Return whether writes sent to this member would get through."""
+    def progress(self) -> Progress:
+        """Return this member's positions in the log."""
 
     @property
     def has_served(self) -> bool:

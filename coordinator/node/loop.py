@@ -98,6 +98,7 @@ class TurnLoop:
         self._deferred: list[Callable[[], None]] = []
         self._writes: deque[tuple[Append, list[bool]]] = deque()
         """Appends in flight, in order, each with a flag that is set once it is durable."""
+        self._finished_writes = 0
         self._ticker: asyncio.TimerHandle | None = None
         self._expiry_timer: asyncio.TimerHandle | None = None
         self._next_tick = 0.0
@@ -106,6 +107,11 @@ class TurnLoop:
     def oldest_write(self) -> Append | None:
         """The oldest append that is not durable yet."""
         return self._writes[0][0] if self._writes else None
+
+    @property
+    def pending_write(self) -> int | None:
+        """A number that identifies the oldest append that waits for the log; None if none does."""
+        return self._finished_writes if self._writes and self._installing is None else None
 
     def start(self) -> None:
         """Begin to tick."""
@@ -315,6 +321,7 @@ class TurnLoop:
             self._fail(error)
             return
         durable_flag[0] = True
+        self._finished_writes += 1
         writes = self._writes
         while writes and writes[0][1][0]:
             self.guarded(partial(self._replica.order.persisted, writes.popleft()[0]))

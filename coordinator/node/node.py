@@ -14,11 +14,13 @@ from coordinator.node.clients.freshness import Freshness
 from coordinator.node.clients.renewals import GatheredRenewals
 from coordinator.node.clients.shares import FairShares
 from coordinator.node.clients.turns import Turns
+from coordinator.node.clients.untrusted_turns import UntrustedTurns
 from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.cluster_view import ClusterHost, ClusterView, MemberRemoved, MembershipEnded
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
-from coordinator.node.faults.disk_stall import DiskStall
+from coordinator.node.faults.serving import Cause
+from coordinator.node.faults.stall import StallDetector
 from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
 from coordinator.node.membership.bootstrap import publication
@@ -64,6 +66,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Event
 
 _log = logging.getLogger("coordinator.node")
+_stall_log = logging.getLogger("coordinator.node.stall")
 
 
 class Node:
@@ -79,6 +82,7 @@ class Node:
         keyspace: The published state; read it only between turns, that is, from callbacks.
         hub: The watches on the keyspace.
         cluster: This member's view of the cluster; available once `start` has opened the directory.
+        serving: Whether this member serves, and why not; available together with `cluster`.
         cluster_id: Id of the cluster.
         member_id: Id of this member.
         containment: Receives the exceptions that must not stop the member.
@@ -87,12 +91,12 @@ class Node:
 
     # Without slots, CPython is slow to access an object that has 30 or more attributes.
     __slots__ = (
-        "__dict__", "__weakref__", "_awaiting_sweep", "_booted", "_disk_stall", "_domains",
+        "__dict__", "__weakref__", "_awaiting_sweep", "_booted", "_domains",
         "_engine", "_environment", "_freshness", "_housekeeping", "_loop", "_persistence",
         "_publishing", "_started_ms", "_watch_catchup", "catch_up", "cluster", "cluster_id",
         "config", "connected_clients", "containment", "failure", "hub", "keyspace", "machine",
         "member_id", "name", "on_changes", "on_machine", "on_refusal", "on_tick", "refusal",
-        "renewals", "replica", "shares", "stopped", "traffic", "turns",
+        "renewals", "replica", "serving", "shares", "stopped", "traffic", "turns",
     )  # fmt: skip
 
     def __init__(
@@ -125,6 +129,7 @@ class Node:
         self._publishing: asyncio.Task[None] | None = None
         self._awaiting_sweep: list[asyncio.Future[None]] = []
         self.turns = Turns()
+        self.untrusted_turns = UntrustedTurns()
         """Schedules long reads so that they do not block other requests."""
 
     async def start(self) -> None:
@@ -162,7 +167,8 @@ class Node:
         )
         self.catch_up = self._watch_catchup.catch_up
         self.cluster = self._make_cluster_view()
-        self.cluster.leader_watch.containment = self.cluster.relay.containment = self.containment
+        self.serving = self.cluster.leader_watch
+        self.serving.containment = self.cluster.relay.containment = self.containment
         self.renewals = GatheredRenewals(self.keepalive)
         self.shares = FairShares(self.replica, self.cluster.pending_commands)
         self._loop = TurnLoop(
@@ -178,11 +184,8 @@ class Node:
             tick_ms=self.config.heartbeat_interval_ms,
         )
         self.connected_clients = ConnectedClients(lambda: self.machine, self.propose)
-        self._disk_stall = DiskStall(
-            limit_ms=2 * self.config.election_timeout_ms,
-            is_leader=lambda: self.replica.is_leader,
-            transfer_leadership=lambda: self.cluster.membership.transfer(0, lambda answer: None),
-        )
+        self._stall = StallDetector(self.cluster.stall_limit_ms)
+        self._next_resignation_ms = 0
         self._loop.start()
         await self.cluster.start()
         await self._unless_failed(self._join())
@@ -243,7 +246,7 @@ class Node:
             self.read(partial(_resolve, answer))
             while not answer.done():
                 await asyncio.wait((answer,), timeout=0.2)
-                if self.cluster.leader_watch.is_leaderless and self.cluster.has_served:
+                if self.serving.cause is Cause.NO_LEADER and self.cluster.has_served:
                     return False
             if answer.result() is None:
                 return True
@@ -273,7 +276,7 @@ class Node:
                     raise MemberRemoved("this member was removed from the cluster") from None
                 raise MembershipEnded(str(error)) from None
             except (Unavailable, OutcomeUnknown):
-                await asyncio.sleep(0.5 if self.cluster.leader_watch.is_leaderless else 0.05)
+                await asyncio.sleep(0.5 if self.serving.cause else 0.05)
         return True
 
     async def stop(self) -> None:
@@ -446,8 +449,8 @@ class Node:
             done(self.refusal)
         elif is_fresh and self.revision >= min_revision:
             done(None)
-        elif self.cluster.leader_watch.is_leaderless:
-            done(self.cluster.leader_watch.error)
+        elif self.serving.cause:
+            done(self.serving.error)
         else:
             (self._freshness if max_staleness_ms else self.replica).read(done)
             self._loop.schedule()
@@ -589,13 +592,23 @@ class Node:
         return self._engine.peer_credentials
 
     def is_ready(self) -> bool:
-        """Return whether reads and writes can be served."""
+        """Return whether this member has finished starting, is not stopping, and is `serving`."""
         if self._booted is None or self.refusal is not None or self.failure is not None:
             return False
         # Until a new member has published its format, the newest commands are refused.
         own = self.machine.members.get(self.member_id)
         is_published = own is not None and own.is_started
-        return (is_published or self.cluster.lacks_space) and self.replica.standing.lead != 0
+        return (is_published or self.cluster.lacks_space) and self.serving.is_serving
+
+    @property
+    def log_write_pending_ms(self) -> int:
+        """How long the log has been working on its oldest unfinished write; 0 if there is none."""
+        return self._stall.log_write.ms
+
+    @property
+    def state_write_pending_ms(self) -> int:
+        """How long the state database has been working on a write; 0 if there is none."""
+        return self._stall.state_write.ms
 
     # Callbacks of the loop and the cluster view.
 
@@ -646,18 +659,45 @@ class Node:
 
     def _tick(self) -> None:
         self._persistence.tick()
+        self._check_serving()
         self.cluster.tick()
-        self._disk_stall.tick(
-            self.replica.now_ms,
-            self._loop.oldest_write,
-            is_full=self._persistence.is_disk_full and self.cluster.has_successor,
-        )
+        self._resign_if_unfit()
         if self.failure is not None:
             return
         self.containment.call_each((self.connected_clients.tick,), self.replica.now_ms)
         if self.hub.is_lagging:
             self.catch_up()
         self.containment.call_each((*self.on_tick, self._keep_house))
+
+    def _stall_clock_ms(self) -> int:
+        """Return the time by which waits for the disk are measured."""
+        return self.replica.now_ms
+
+    def _check_serving(self) -> None:
+        replica, stall, now_ms = self.replica, self._stall, self._stall_clock_ms()
+        stall.log_write.tick(now_ms, self._loop.pending_write)
+        stall.state_write.tick(now_ms, self._persistence.pending_write)
+        # A follower forwards its proposals, so its own state database does not hold them back.
+        is_held = self._persistence.is_behind and replica.standing.is_leader
+        stall.tick(
+            now_ms,
+            self.cluster.progress(),
+            leads=replica.is_leader,
+            is_busy=replica.has_committed,
+            is_held=is_held and self.cluster.has_successor,
+        )
+        self.serving.tick(replica.now_ms, stall.cause, stall.waited_ms)
+
+    def _resign_if_unfit(self) -> None:
+        """Transfer leadership away from a stalled or full disk; heartbeats prevent an election."""
+        now_ms = self.replica.now_ms
+        if not self.replica.is_leader or now_ms < self._next_resignation_ms:
+            return
+        if (self._stall.should_resign or self.is_disk_full) and self.cluster.has_successor:
+            self._next_resignation_ms = now_ms + 2 * self.config.election_timeout_ms
+            problem = "the disk is full" if self.is_disk_full else "this member has stalled"
+            _stall_log.warning("%s: trying to transfer leadership", problem)
+            self.cluster.membership.transfer(0, lambda answer: None)
 
     def _keep_house(self) -> None:
         replica = self.replica

@@ -122,6 +122,11 @@ class Persistence:
         return self._is_released or self._write_behind.is_full
 
     @property
+    def pending_write(self) -> int | None:
+        """Identifies the transaction in progress; None if there is none, or it waits for space."""
+        return None if self._lacks_space else self._write_behind.pending_write
+
+    @property
     def is_disk_full(self) -> bool:
         """Whether the disk has no space left, for the log or the database."""
         log = self._log

@@ -11,6 +11,7 @@ from fastapi import Query, Request, Response
 from coordinator import __version__
 from coordinator.api.http.lazy_routes import LazyRouter
 from coordinator.metrics import CONTENT_TYPE, Metrics
+from coordinator.node.faults.serving import Cause
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
@@ -52,9 +53,15 @@ def checks(node: Node) -> dict[str, str]:
     has_leader = node.is_ready() or (node.machine.differs_from and node.replica.standing.lead)
     return {
         "running": "stopping" if node.is_stopping else "ok" if node.failure is None else "failed",
-        "leader": "ok" if has_leader else "no leader",
+        "leader": "ok" if has_leader else _why_not_serving(node),
         "corruption": _corruption(node),
     }
+
+
+def _why_not_serving(node: Node) -> str:
+    if node.serving.cause in (None, Cause.NO_LEADER):
+        return "no leader"
+    return f"not serving, because {node.serving.reason}"
 
 
 def _corruption(node: Node) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from coordinator.api.field_rules import invalid
 from coordinator.api.login.authorization import authorize, redact
 from coordinator.api.monitoring.monitor import worst_first
@@ -66,7 +68,10 @@ def _findings(monitor: Monitor, connection: Connection, id: int, op: ClusterFind
     readable = redact(node, requester, op, result).findings
     if requester is not None:
         readable = [each for each in readable if monitor.is_readable(requester, each)]
-    result.findings = worst_first(monitor.shorten(readable))
+    result.findings = [
+        replace(each, observer=each.observer or node.name)
+        for each in worst_first(monitor.shorten(readable))
+    ]
     connection.answer(id, node.revision, result)
 
 

@@ -18,6 +18,7 @@ from coordinator.api.checks import check_between
 from coordinator.api.field_rules import invalid
 from coordinator.api.listing import list_field
 from coordinator.api.login.authorization import authorize
+from coordinator.api.login.visitors import visible_ranges
 from coordinator.api.registry import ListQuery, Live, Operation
 from coordinator.api.route import Route
 from coordinator.state.grants.grant_records import decode_holder
@@ -171,6 +172,9 @@ def _sources(
                 prefix = op.namespace, domain.domain.name, kind
                 if kind == "instance":
                     yield _instances(system, prefix, text, op.limit), visible
+                elif requester is not None and requester.rights.is_visitor:
+                    for within in visible_ranges(requester.rights, *prefix):
+                        yield _records(system, prefix, text, title, within), visible
                 else:
                     yield _records(system, prefix, text, title), visible
     if _is_allowed(node, requester, SessionList()):
@@ -212,12 +216,18 @@ def _members(node: Node, text: _Text) -> Matches:
     yield names, len(members)
 
 
-def _records(store: Space, prefix: tuple[str, str, str], text: _Text, title: str) -> Matches:
+def _records(
+    store: Space,
+    prefix: tuple[str, str, str],
+    text: _Text,
+    title: str,
+    within: Interval | None = None,
+) -> Matches:
     """Search the names of one record kind; for holder records, also the holder."""
     start, end = systemkey.children(*prefix)
     is_holder = prefix[2] == "holder"
     chunks = store.all_chunks if is_holder else store.live_chunks
-    for keys in chunks(start, end, RECORDS_PER_TURN):
+    for keys in chunks(*(within or (start, end)), RECORDS_PER_TURN):
         names: list[Name] = []
         if not is_holder and not text.may_be_in_some([key[len(start) :] for key in keys]):
             yield names, len(keys)

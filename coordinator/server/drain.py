@@ -42,13 +42,13 @@ STANDBY_PAUSE_SECONDS: Final = 0.005
 
 async def drain(node: Node, connections: Iterable[WebSocketConnection]) -> None:
     """Send all but the last batch of clients away, and serve the remaining ones meanwhile."""
-    reached_at = monotonic() if node.cluster.reaches_leader() else -math.inf
+    reached_at = monotonic() if node.serving.is_serving else -math.inf
     clients = await _close_standbys(list(connections))
     size = max(BATCH_CLIENTS_MIN, math.ceil(len(clients) / BATCHES_MAX))
     moves = _Moves(node)
     due_at = monotonic()
     while len(clients) > size and len(node.machine.members) > 1:
-        if node.cluster.reaches_leader():
+        if node.serving.is_serving:
             reached_at = monotonic()
         if node.stopped.is_set() or monotonic() >= reached_at + LEADERLESS_SECONDS_MAX:
             return

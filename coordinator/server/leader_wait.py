@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator_sdk.errors import Unavailable
 
 if TYPE_CHECKING:
-    from coordinator.node.faults.leader_state import LeaderState
+    from coordinator.node.faults.serving import ServingState
 
 EXTRA_WAIT_SECONDS: Final = 5.0
 """How long a request waits in addition to two election timeouts, as in etcd."""
@@ -26,7 +26,7 @@ class LeaderWait:
         timeout_s: How long a request waits.
     """
 
-    def __init__(self, leader_watch: LeaderState, election_timeout_ms: int) -> None:
+    def __init__(self, leader_watch: ServingState, election_timeout_ms: int) -> None:
         self.is_needed = False
         self._elected = asyncio.Event()
         self.timeout_s = EXTRA_WAIT_SECONDS + 2 * election_timeout_ms / 1000

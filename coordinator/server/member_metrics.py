@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from coordinator.metrics import Metrics, by_label, register_process
 from coordinator.net.peers.traffic import register as register_links
 from coordinator.net.tls.metrics import register as register_tls
+from coordinator.node.faults.serving import Cause
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
@@ -75,6 +76,22 @@ def register(metrics: Metrics, serving: Serving) -> None:
 
 
 def _register_log(metrics: Metrics, node: Node) -> None:
+    metrics.gauge(
+        "coordinator_not_serving",
+        f"Whether this member is not serving, by cause: {', '.join(Cause)}.",
+        lambda: by_label("cause", {each.value: node.serving.cause is each for each in Cause}),
+        ("cause",),
+    )
+    metrics.gauge(
+        "coordinator_log_write_pending_seconds",
+        "Age of the oldest unfinished write to the log.",
+        lambda: node.log_write_pending_ms / 1000,
+    )
+    metrics.gauge(
+        "coordinator_state_write_pending_seconds",
+        "Age of the oldest unfinished write to the state database.",
+        lambda: node.state_write_pending_ms / 1000,
+    )
     metrics.gauge(
         "coordinator_log_behind",
         "Committed entries (or shared log batches) not yet applied.",

@@ -40,8 +40,13 @@ def reserve_bytes(quota_bytes: int) -> int:
     return max(quota_bytes // RESERVE_QUOTA_SHARE, RESERVE_BYTES_MIN)
 
 
-def has_room_beside_messages(quota_bytes: int, live_bytes: int, message_bytes: int) -> bool:
+def has_room_beside_messages(
+    quota_bytes: int, live_bytes: int, message_bytes: int, progress_bytes: int
+) -> bool:
     """Return whether writes other than publishing may go on although the quota is used up."""
+    # The progress of consumer groups counts as messages, up to the end of the reserve.
+    reserve_end = quota_bytes + reserve_bytes(quota_bytes)
+    message_bytes += min(progress_bytes, max(0, reserve_end - message_bytes))
     if 2 * message_bytes <= quota_bytes:
         return False
     # Messages alone exceed the quota after a large last one, or after the quota was lowered.

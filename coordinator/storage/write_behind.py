@@ -96,6 +96,11 @@ class WriteBehind:
         return self._pending.batch.nbytes + self._writing.batch.nbytes
 
     @property
+    def pending_write(self) -> int | None:
+        """A number that identifies the transaction in progress; None if there is none."""
+        return self._written if self._writing else None
+
+    @property
     def durable_index(self) -> int:
         """Applied index up to which the database is durable."""
         return self._store.durable_index

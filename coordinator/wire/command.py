@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from coordinator_sdk.protocol.kv import Id
 
-FORMAT = 8
+FORMAT = 9
 """Newest format of commands that this release knows; see `coordinator.state.machine.formats`."""
 OLDEST: Final = 1
 """The format assumed for a member that has not published one."""

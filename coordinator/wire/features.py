@@ -58,6 +58,7 @@ TXN_SCAN_LIMIT = 6  # The number of keys that a transaction scans is limited.
 QUOTA_BY_EFFECT = 7  # At the quota, some consuming commands pass if they add nothing.
 ROOM_BESIDE_MESSAGES = 8  # Other writes may exceed a quota that messages have filled.
 SETTINGS_AT_QUOTA = 8  # No quota refuses a change of retention.
+ROOM_BESIDE_GROUPS = 9  # The progress of consumer groups counts as messages at the quota.
 
 # Retries.
 ANONYMOUS_RETRIES = 2  # A retry without a user gets "outcome unknown", not a refusal.
@@ -103,6 +104,8 @@ EARLY_FORGETTING = 7  # A deleted topic's record is not kept for a day if space 
 ORDER_ACROSS_PATTERNS = 7  # ``ordered_by`` holds across the active patterns of a group.
 SUSPECTS_APART = 7  # A message that may crash its consumer waits only for others like it.
 WORK_QUEUE_TRIMMING = 7  # A full work queue removes acknowledged messages behind running ones.
+IDS_KEEP_TOPICS = 9  # A topic is not deleted as idle while it remembers message ids.
+TOPIC_TRACES = 9  # A forgotten topic leaves a trace, by which subscribers learn what they missed.
 
 # Schedules and rate limits.
 EXTENDED_TIMETABLES = 6  # A timetable can use the extended syntax.

@@ -34,8 +34,9 @@ from coordinator.api.connection import internal_error
 from coordinator.api.element_counts import check_counts
 from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
+from coordinator.api.http.bodies import admitted_body
 from coordinator.api.http.conversion import to_json_in_turns
-from coordinator.api.http.credentials import caller_of, require_user
+from coordinator.api.http.credentials import caller_of, origin_of, require_user
 from coordinator.api.http.errors import JSON_TYPE, NOSNIFF, ErrorBody, answer_error
 from coordinator.api.http.headers import age_header, member_headers
 from coordinator.api.http.lazy_routes import LazyRouter
@@ -43,6 +44,8 @@ from coordinator.api.http.list_reads import IF_NONE_MATCH, NOT_MODIFIED, serve_l
 from coordinator.api.http.streaming import EVENTS_TYPE, StandsStill, answer_stream
 from coordinator.api.http.targets import Parameters, path_names
 from coordinator.api.http.tracing import traced
+from coordinator.api.limits.untrusted import untrusted_account, wait_for_turn
+from coordinator.api.login.caller import Caller
 from coordinator.api.route import Route
 from coordinator.api.trace import trace_parent
 from coordinator_sdk import errors
@@ -123,10 +126,12 @@ class JsonRoute(APIRoute):
             return await (traced(operation, parent, serving) if parent else serving)
 
         async def answer(request: Request) -> Response:
-            if not is_open and request.app.state.node.machine.auth.enabled:
-                await require_user(request)
+            is_guarded = request.app.state.node.machine.auth.enabled
+            untrusted = await _admit(request, is_open=is_open) if is_guarded else None
             parameters.check(request.scope)
             try:
+                if untrusted is not None and request.method not in ("GET", "HEAD"):
+                    request = await _with_admitted_body(request, untrusted, request_type)
                 if request.method in ("POST", "PUT", "PATCH") and parameters.body is not None:
                     request = _StrictRequest(request.scope, request.receive)
                     await _check_body(request, request_type)
@@ -140,6 +145,39 @@ class JsonRoute(APIRoute):
             return response
 
         return handle
+
+
+async def _admit(request: Request, *, is_open: bool) -> Caller | None:
+    """Identify the caller; return it, once it is its turn, if it is untrusted.
+
+    Raises:
+        CoordinatorError: The route is not open, and the request has no valid credential.
+    """
+    node, scope = request.app.state.node, request.scope
+    if is_open:
+        caller = Caller(origin=origin_of(scope))
+    else:
+        try:
+            await require_user(request)
+        except CoordinatorError:
+            await wait_for_turn(node, Caller(origin=origin_of(scope)))
+            raise
+        caller = scope["state"]["caller"]
+    if not untrusted_account(node, caller):
+        return None
+    await wait_for_turn(node, caller, len(scope["query_string"]))
+    return caller
+
+
+async def _with_admitted_body(request: Request, caller: Caller, kind: type[Any] | None) -> Request:
+    """Read the body of an untrusted caller, and return a request that delivers it again."""
+    body = await admitted_body(request.app.state.node, caller, kind, request.stream())
+    unread = [{"type": "http.request", "body": body}]
+
+    async def receive() -> Any:
+        return unread.pop() if unread else await request.receive()
+
+    return Request(request.scope, receive)
 
 
 async def _check_body(request: _StrictRequest, request_type: type[Struct] | None) -> None:

@@ -21,6 +21,7 @@ from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.credentials import caller_of, request_credential, tls_of
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
+from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
 from coordinator.api.route import StreamPosition
 from coordinator_sdk.errors import CoordinatorError, Exhausted, Stopping
@@ -28,11 +29,14 @@ from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.requests import StreamRequest, items_of
 
 if TYPE_CHECKING:
+    from coordinator.api.limits.untrusted_buffers import UntrustedBuffers
     from coordinator.node.node import Node
 
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 UNREAD_MAX = 1 << 20
 """A reader with this many unread bytes counts as slow."""
+DECODED_FACTOR = 2
+"""Queued items are decoded, so they count as this many times their encoded size."""
 KEEP_ALIVE_SECONDS = 10.0
 """A keep-alive is sent after this long without an event."""
 EVENTS_TYPE = "text/event-stream"
@@ -65,6 +69,8 @@ class HttpStream(Connection):
         self._unread = 0
         self._wake = asyncio.Event()
         self._deferred: deque[Callable[[], None]] = deque()
+        self.buffers: UntrustedBuffers | None = None
+        """Counts the queued items; None for a trusted caller."""
         self.error: CoordinatorError | None = None
         self.opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -107,6 +113,24 @@ class HttpStream(Connection):
         self._unread += len(batch)
         self.is_full = self._unread >= UNREAD_MAX
         self._wake.set()
+        self._charge_buffers()
+
+    def _charge_buffers(self) -> None:
+        if self.buffers is not None:
+            account = untrusted_account(self.node, self.caller)
+            self.buffers.hold(self, account, self._unread * DECODED_FACTOR)
+
+    def evict(self, error: Exhausted) -> None:
+        """End the response without its queued items, as too much is buffered for visitors."""
+        self._queue.clear()
+        self._unread = 0
+        self.stop(error)
+
+    def end(self) -> None:
+        """Cancel the stream, and stop counting its queued items."""
+        super().end()
+        if self.buffers is not None:
+            self.buffers.release(self)
 
     async def send_long(self, ids: Sequence[int], item: Struct) -> None:
         """Queue an item with a list; it is encoded when it is read."""
@@ -133,6 +157,7 @@ class HttpStream(Connection):
             while self._queue:
                 size, item = self._queue.popleft()
                 self._unread -= size
+                self._charge_buffers()
                 if self.is_full and self._unread < UNREAD_MAX:
                     self._resume()
                 yield item
@@ -167,6 +192,8 @@ async def answer_stream(
     caller = await caller_of(request)
     stream = HttpStream(serving.node, caller, serving.limits, items_of(type(body)))
     stream.tls = tls_of(scope)
+    if untrusted_account(serving.node, caller):
+        stream.buffers = serving.quotas.untrusted_buffers
     stream.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
     serving.admit_stream(stream, caller)
     try:

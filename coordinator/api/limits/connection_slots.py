@@ -34,12 +34,14 @@ class ConnectionSlot:
         address: The client's address or network; see `network_of`.
         transport: The connection; it is aborted if another one needs the slot.
         quota_use: Counts it against the connections of its user.
+        caller: The last caller that was identified on it; None before the first.
     """
 
     pool: ConnectionSlots
     address: str
     transport: Any
     quota_use: QuotaUse
+    caller: Caller | None = None
 
     def take(self, caller: Caller) -> None:
         """Count the connection as its user's from now on.
@@ -64,6 +66,7 @@ class ConnectionSlot:
         """Count the connection as its user's, after `check_move` has allowed it."""
         if caller.actor:
             self.pool.awaiting_root.pop(self, None)
+        self.caller = caller
         self.quota_use.move(caller)
         self.pool.update_address(self)
 

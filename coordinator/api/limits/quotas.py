@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from coordinator.api.limits.stream_memory import StreamMemory
+from coordinator.api.limits.untrusted_buffers import UntrustedBuffers
 from coordinator.api.login.authentication import address_of
 from coordinator.api.login.credentials.limiter import network_of
 from coordinator.api.login.origin_check import is_this_machine
@@ -139,13 +141,15 @@ class QuotaUse:
         caller: The connection's caller.
     """
 
-    __slots__ = ("_actor", "_count", "_quota", "_quotas")
+    __slots__ = ("_actor", "_charges", "_count", "_quota", "_quotas")
 
     def __init__(self, quotas: Quotas, quota: Quota, caller: Caller) -> None:
         self._quotas = quotas
         self._quota = quota
         self._actor = quotas.actor(caller)
         self._count = 0
+        self._charges: dict[int, tuple[str, int]] = {}
+        """The visitor who opened each stream, and the bytes that it is charged for it."""
 
     @property
     def is_visitor(self) -> bool:
@@ -183,16 +187,34 @@ class QuotaUse:
         """Transfer the current use to another caller."""
         actor = self._next_actor(caller)
         if actor != self._actor:
-            count = self._count
-            self.hold(0)
+            self._quota.add(self._actor, -self._count)
+            self._quota.add(actor, self._count)
             self._actor = actor
-            self.hold(count)
 
     def hold(self, count: int) -> None:
         """Set how many the connection uses now."""
         if count != self._count:
             self._quota.add(self._actor, count - self._count)
             self._count = count
+        if not count:
+            for id in list(self._charges):
+                self.refund(id)
+
+    def charge(self, id: int, more: int) -> None:
+        """Add to the bytes that a visitor's stream keeps; a negative amount releases.
+
+        Raises:
+            Exhausted: A limit on the memory of visitors is reached.
+        """
+        user, size = self._charges.get(id, (self._actor[1], 0))
+        self._quotas.stream_memory.add(user, more)
+        self._charges[id] = user, size + more
+
+    def refund(self, id: int) -> None:
+        """Release the bytes that were charged for a stream, if any."""
+        if id in self._charges:
+            user, size = self._charges.pop(id)
+            self._quotas.stream_memory.add(user, -size)
 
 
 class Quotas:
@@ -205,10 +227,14 @@ class Quotas:
         connections: Connections of each user. `coordinator.api.limits.connection_slots` limits
             all of them when they open, before their user is known.
         standbys: Idle connections that clients keep for failover.
+        stream_memory: The bytes that the streams of visitors keep.
+        untrusted_buffers: The bytes that are buffered for untrusted callers.
     """
 
     def __init__(self, node: Node, limits: Limits) -> None:
         self._node = node
+        self.stream_memory = StreamMemory(limits)
+        self.untrusted_buffers = UntrustedBuffers(limits)
         self.streams = Quota(
             "streams",
             "streams",

@@ -40,6 +40,10 @@ class Limits:
         unfinished_bytes: Partly received requests of all clients.
         large_change_bytes: Large changes in flight, of all clients; above it, their senders are
             paused.
+        visitor_stream_bytes: The memory that the streams of all visitors keep.
+        visitor_stream_bytes_per_user: The same for one visitor.
+        visitor_buffer_bytes: Unserved input and unread output of all untrusted callers.
+        visitor_buffer_bytes_per_user: The same for one user, or one connection without a login.
         fragments: Fragments of one WebSocket message.
         control_frames: WebSocket pings and pongs between two of our own pings.
         ping_s: Interval of our pings.
@@ -76,6 +80,10 @@ class Limits:
     output_bytes: int = 67_108_864
     unfinished_bytes: int = 12_582_912
     large_change_bytes: int = 8_388_608
+    visitor_stream_bytes: int = 268_435_456
+    visitor_stream_bytes_per_user: int = 33_554_432
+    visitor_buffer_bytes: int = 134_217_728
+    visitor_buffer_bytes_per_user: int = 33_554_432
     fragments: int = 1024
     control_frames: int = 128
     ping_s: float = 10.0
@@ -107,6 +115,7 @@ def limits_of(config: Config) -> Limits:
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if files == resource.RLIM_INFINITY:
         files = 1 << 20
+    buffer_bytes = max(Limits().visitor_buffer_bytes_per_user, 8 * config.max_request_bytes)
     return Limits(
         request_bytes=config.max_request_bytes,
         txn_ops=config.max_txn_ops,
@@ -125,6 +134,8 @@ def limits_of(config: Config) -> Limits:
         output_bytes=config.max_unread_bytes,
         # A few requests of the maximum size must always fit.
         unfinished_bytes=max(config.max_unfinished_bytes, 4 * config.max_request_bytes),
+        visitor_buffer_bytes=4 * buffer_bytes,
+        visitor_buffer_bytes_per_user=buffer_bytes,
         ping_s=config.ping_interval / 1000,
         silence_s=config.silence_timeout / 1000,
         header_s=config.header_timeout / 1000,

@@ -10,7 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from coordinator.api.login.authorization import authorize
-from coordinator.state.permissions.rights import rights_of
+from coordinator.state.permissions.rights import KeyIntervals, Rights, rights_of
+from coordinator.state.permissions.user_topics import TOPIC_READ
+from coordinator.wire import systemkey
 from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 
@@ -47,3 +49,17 @@ def read_only(attempt: str) -> PermissionDenied:
     return PermissionDenied(
         f"{PERMISSION_DENIED}: a user who has only topic:read cannot {attempt}", missing=[]
     )
+
+
+def visible_ranges(
+    rights: Rights, namespace: str, domain: str, kind: str
+) -> list[tuple[bytes, bytes]]:
+    """Return the key ranges of one kind of record for a visitor's topics, sorted and disjoint."""
+    place = namespace, domain, kind
+    ranges = [
+        systemkey.text_prefix(*place, prefix=pattern[:-1])
+        if pattern.endswith("*")
+        else (systemkey.pack(*place, pattern), systemkey.children(*place, pattern)[1])
+        for pattern in rights.patterns(TOPIC_READ, namespace)
+    ]
+    return [(start, end) for start, end in KeyIntervals(ranges) if end is not None]

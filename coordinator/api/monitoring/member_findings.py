@@ -1,13 +1,16 @@
-"""Detect problems of members: no leader, unreachable members, no space, differing states."""
+"""Detect problems of members: not serving, unreachable, out of space, or diverged."""
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.monitoring.disk_findings import disk_advice
 from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator.api.monitoring.formatting import counted
 from coordinator.api.monitoring.space import describe_space
+from coordinator.node.faults.serving import Cause
 from coordinator_sdk.protocol.monitoring import BAD, INFO, WARNING, ClusterFinding
 
 if TYPE_CHECKING:
@@ -18,6 +21,8 @@ if TYPE_CHECKING:
 
 SILENT_MS: Final = 3000
 """A member that is not reached for longer counts as lost."""
+UNANSWERED_SECONDS: Final = 5.0
+"""A member that leaves requests for its status unanswered for longer is not reached."""
 
 
 class MemberFindings:
@@ -33,6 +38,8 @@ class MemberFindings:
         self._events = events
         self._leader = node.cluster.leader
         self._silent_since_ms: dict[int, int] = {}
+        self._asked_at: dict[int, float] = {}
+        """When each member was first asked for its status since its last answer."""
 
     def name(self, member: int) -> str:
         """Return a member's name, or its id if it has none."""
@@ -51,6 +58,28 @@ class MemberFindings:
         own = self.name(self._node.member_id)
         return f"Check whether {subject} stopped, paused, or cut off from member {own!r}."
 
+    def ask_statuses(self) -> None:
+        """Ask the other members for their status and findings."""
+        cluster, now = self._node.cluster, asyncio.get_running_loop().time()
+        if cluster.engine == "raft":  # The replicas of a shared log send theirs unasked.
+            waiting = self._unanswered()
+            self._asked_at = {each: waiting.get(each, now) for each in cluster.reachable_members()}
+        cluster.refresh_statuses()
+
+    def _unanswered(self) -> dict[int, float]:
+        received = self._node.cluster.statuses.received
+        return {
+            member: asked_at
+            for member, asked_at in self._asked_at.items()
+            if member not in received or received[member].at < asked_at
+        }
+
+    def responding(self) -> set[int]:
+        """Return the other members that this one can send to, and that answer."""
+        overdue = asyncio.get_running_loop().time() - UNANSWERED_SECONDS
+        mute = {member for member, asked_at in self._unanswered().items() if asked_at < overdue}
+        return set(self._node.cluster.reachable_members()) - mute
+
     def tick(self) -> None:
         """Log an event if the leader has changed."""
         lead = self._node.cluster.leader
@@ -65,10 +94,14 @@ class MemberFindings:
         """Yield the current problems, given Unix time."""
         node = self._node
         silent = self._silent(now_ms)
-        leaderless_ms = node.cluster.leader_watch.leaderless_ms
-        if leaderless_ms:
+        cause = node.serving.cause
+        leaderless_ms = node.serving.leaderless_ms
+        if cause is not None and cause is not Cause.NO_LEADER:
+            yield self._not_serving(cause)
+        elif leaderless_ms:
             yield self._no_leader(now_ms - leaderless_ms)
-        yield from self._lost(silent, has_leader=not leaderless_ms)
+        if cause is not Cause.NO_LINK:  # A member that cannot send would blame healthy members.
+            yield from self._lost(silent, has_leader=not leaderless_ms)
         yield from self._without_space()
         for member, alarm in node.machine.alarms:
             if alarm == "CORRUPT":
@@ -83,7 +116,7 @@ class MemberFindings:
 
     def _silent(self, now_ms: int) -> dict[int, int]:
         """Return the members that have been unreachable for `SILENT_MS`, and since when."""
-        reached = {*self._node.cluster.reachable_members(), self._node.member_id}
+        reached = {*self.responding(), self._node.member_id}
         self._silent_since_ms = {
             member: self._silent_since_ms.get(member, now_ms)
             for member, info in self._node.machine.members.items()
@@ -94,6 +127,20 @@ class MemberFindings:
             for member, since_ms in self._silent_since_ms.items()
             if now_ms - since_ms >= SILENT_MS
         }
+
+    def _not_serving(self, cause: Cause) -> ClusterFinding:
+        node = self._node
+        if cause is Cause.NO_LINK:
+            advice = (
+                "Check the firewall, DNS and peer certificate for that member's outgoing "
+                "connections to the peer ports."
+            )
+        elif cause is Cause.NOT_APPLYING:
+            advice = "Check that member's log and load. It resumes once it has caught up."
+        else:
+            advice = disk_advice(node)
+        found = f"Member {node.name!r} is not serving: {node.serving.reason}"
+        return ClusterFinding("not_serving", BAD, found, advice, member=node.member_id)
 
     def _no_leader(self, since_ms: int) -> ClusterFinding:
         node = self._node
@@ -131,12 +178,19 @@ class MemberFindings:
             more = f". The cluster tolerates {counted(spare, 'more failure')}"
         else:
             more = ". One more failure causes an outage"
+        linked = self._node.cluster.reachable_members()
         for member, since_ms in silent.items():
+            advice = self._check_on([member])
+            if member in linked:
+                advice = (
+                    f"Member {self._with_address(member)} is connected, but sends nothing. Check "
+                    "whether it is paused, its disk hangs, or its outgoing connections are blocked."
+                )
             yield ClusterFinding(
                 "member_lost",
                 WARNING,
                 f"Member {self.name(member)!r} is not responding{more if has_leader else ''}",
-                self._check_on([member]),
+                advice,
                 since_ms,
                 member,
             )

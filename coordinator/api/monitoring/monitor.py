@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from coordinator.api.monitoring import quota_findings
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.monitoring.cluster_traffic import traffic_counters
+from coordinator.api.monitoring.disk_findings import DiskFindings
 from coordinator.api.monitoring.domain_events import (
     CHANGES_MAX,
     EXPIRY,
@@ -55,6 +56,8 @@ SESSIONS_MAX: Final = 5000
 _Key = tuple[str, int, str, str, str]
 _RESOLUTIONS: Final = {
     "no_leader": resolved("the cluster had no leader for {duration}"),
+    "not_serving": resolved("member {name} did not serve for {duration}"),
+    "slow_disk": resolved("the disk of member {name} was reported as slow for {duration}"),
     "member_lost": resolved("member {name} was unreachable for {duration}"),
     "no_space": resolved("writes were rejected for {duration} for lack of space"),
     "corrupt": resolved("the state of member {name} differed from the others for {duration}"),
@@ -101,6 +104,8 @@ class Monitor:
         self.events = EventLog()
         self.since_ms = node.replica.wall_ms
         self._members = MemberFindings(node, self.events)
+        self._disk = DiskFindings(node)
+        self._checked_health: tuple[object, bool] = (None, False)
         self._failures = FailureFindings(node)
         self._findings: dict[_Key, ClusterFinding] = {}
         self._deep_findings: list[ClusterFinding] = []
@@ -126,12 +131,12 @@ class Monitor:
 
     def findings(self) -> list[ClusterFinding]:
         """Return the current findings of this member and the reachable others."""
-        reached = set(self._node.cluster.reachable_members())
+        reached = self._members.responding()
         received = self._node.cluster.statuses.received
         findings = list(self._findings.values())
         for member, report in received.items():
             if member in reached:
-                findings += report.findings
+                findings += [replace(each, observer=report.status.name) for each in report.findings]
         return findings
 
     def shorten(self, visible: list[ClusterFinding]) -> list[ClusterFinding]:
@@ -152,9 +157,12 @@ class Monitor:
         """Run the checks that are due."""
         now_ms = self._node.replica.now_ms
         self._members.tick()
+        self._disk.tick()
         self._node.containment.call_each(scan.step for scan in self._scans)
-        if now_ms - self._checked_ms >= CHECK_MS:
+        health = self._node.serving.cause, self._disk.is_slow
+        if now_ms - self._checked_ms >= CHECK_MS or health != self._checked_health:
             self._checked_ms = now_ms
+            self._checked_health = health
             self._check(now_ms)
 
     def _check(self, now_ms: int) -> None:
@@ -163,6 +171,7 @@ class Monitor:
             self._deep_checked_ms = now_ms
             self._check_deep(wall_ms)
         members = self._run_finder(self._members.find, wall_ms)
+        members += self._disk.find()
         self._update_findings([*members, *self._failures.find(), *self._deep_findings], wall_ms)
         if now_ms - self._sampled_ms >= SAMPLE_MS:
             self._sampled_ms = now_ms
@@ -170,9 +179,13 @@ class Monitor:
             self._time_a_read()
 
     def _check_deep(self, wall_ms: int) -> None:
-        self._node.cluster.refresh_statuses()
-        finders = (self._find_floods, *self._finders)
-        self._deep_findings = [each for find in finders for each in self._run_finder(find, wall_ms)]
+        self._members.ask_statuses()
+        if self._node.serving.cause is None:
+            objects = [each for find in self._finders for each in self._run_finder(find, wall_ms)]
+        else:
+            # This member's state stands still, so every lock and backlog would soon look stuck.
+            objects = [each for each in self._deep_findings if each.kind != "client_flood"]
+        self._deep_findings = [*self._run_finder(self._find_floods, wall_ms), *objects]
 
     def _find_floods(self, wall_ms: int) -> Iterator[ClusterFinding]:
         return self.accounts.find(wall_ms, self._client_name, self._node.member_id)

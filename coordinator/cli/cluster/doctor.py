@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import re
 import time
 from dataclasses import astuple, dataclass, field
 from typing import TYPE_CHECKING
 
 from coordinator import __version__
-from coordinator.api.monitoring.thresholds import QUOTA_SHARE
+from coordinator.api.monitoring.thresholds import QUOTA_SHARE, SLOW_LOG_WRITE_MS
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
+from coordinator.cli.cluster.member_http import MemberHttp
 from coordinator.cli.cluster.monitoring import moment
 from coordinator.cli.errors import ERROR, REFUSALS, hint, message_of
 from coordinator.config.engines import system_of
 from coordinator_sdk import CoordinatorError, Leaderless
-from coordinator_sdk.errors import UnknownOperation
 from coordinator_sdk.protocol.cluster import ClusterStatusResult
 from coordinator_sdk.protocol.maintenance import Alarm
 from coordinator_sdk.protocol.monitoring import BAD, ClusterFinding
@@ -48,6 +49,12 @@ QUORUM_LOST = (
     "local copies work. If the members' data is lost, run `coordinator serve --force-new-cluster` "
     "on the most up-to-date survivor."
 )
+NO_ANSWER = (
+    "Check whether the member is stopped, paused, or cut off from this machine. A hung disk can "
+    "also freeze a member: check the kernel log of its machine."
+)
+_FIRST_START = re.compile(r"\W start one with `make run` or `coordinator serve`")
+"""The SDK's advice to somebody who has no cluster yet."""
 TITLES = ("", "CHECK", "FOUND", "WHAT TO DO")
 
 
@@ -102,15 +109,33 @@ class MemberReport:
     error: str = ""
     status: ClusterStatusResult | None = None
     commit_seconds: float | None = None
+    commit_error: str = ""
     leaderless: Leaderless | None = None
     clock_seconds: float | None = None
     corrupt: list[Alarm] = field(default_factory=list)
     metrics: list[tuple[str, str, float]] = field(default_factory=list)
     findings: list[ClusterFinding] = field(default_factory=list)
 
+    @property
+    def outage(self) -> ClusterFinding | None:
+        """The finding with which the member says that it does not serve; None if there is none."""
+        own = (0, self.status.member if self.status else 0)
+        outages = (each for each in self.findings if each.kind in ("no_leader", "not_serving"))
+        return next((each for each in outages if each.member in own), None)
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether the member answered and serves, so that its view of the cluster is current."""
+        return self.status is not None and self.status.leader != 0 and self.outage is None
+
     def metric(self, name: str) -> float | None:
         """Return the value of one of the member's metrics."""
         return next((value for metric, _, value in self.metrics if metric == name), None)
+
+    def pending_sync_seconds(self) -> float:
+        """Return how long a slow log write has been pending; 0 if none is."""
+        seconds = self.metric("coordinator_log_write_pending_seconds") or 0.0
+        return seconds if seconds * 1000 > SLOW_LOG_WRITE_MS else 0.0
 
     def sync_time(self) -> SyncTime | None:
         """Return the member's fsync times; None if it reports none or has written nothing."""
@@ -165,12 +190,12 @@ async def _readable_findings(context: Context) -> list[Finding]:
 async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Finding]]:
     """Return the URLs of all members or, if no member reports them, the endpoints."""
     try:
-        async with context.client() as client:
-            members = await client.cluster.members()
+        members = await _members(context)
     except REFUSALS:
         raise
     except CoordinatorError as error:
-        finding = Finding("fail", "members", str(error), "Check --endpoints, or start a member.")
+        advice = "Check --endpoints, or start a member."
+        finding = Finding("fail", "members", _describe(error), advice)
         return context.endpoints, [], [finding]
     urls = [member.client_urls[0] for member in members if member.client_urls]
     silent = [
@@ -186,30 +211,65 @@ async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Fin
     return urls or context.endpoints, members, silent
 
 
-async def ask_member(context: Context, url: str) -> MemberReport:
-    """Ask one member for its status, clock, alarms and metrics."""
-    report, begun = MemberReport(url), time.monotonic()
+async def _members(context: Context) -> list[MemberInfo]:
+    """List the members, even if none of the endpoints can register a client."""
     try:
-        async with context.client(url) as client:
-            report.leaderless = client.leaderless
-            if report.leaderless is None:
-                # With a leader, the handshake is answered only after it is committed.
-                report.commit_seconds = time.monotonic() - begun
-            report.status = await client.cluster.status()
-            with contextlib.suppress(UnknownOperation):  # A member of an earlier release.
-                report.findings = await client.cluster.findings()
-            report.clock_seconds = await _clock_offset(client)
-            if "CORRUPT" in report.status.alarms:
-                raised = await client.cluster.alarms()
-                report.corrupt = [alarm for alarm in raised if alarm.alarm == "CORRUPT"]
+        async with context.client() as client:
+            return await client.cluster.members()
     except REFUSALS:
         raise
-    except CoordinatorError as error:
-        report.error = str(error)
+    except CoordinatorError:
+        for url in context.endpoints:
+            with contextlib.suppress(OSError, CoordinatorError):
+                return await MemberHttp(context, url).members()
+        raise
+
+
+def _describe(error: Exception) -> str:
+    return _FIRST_START.sub("", message_of(error))
+
+
+async def ask_member(context: Context, url: str) -> MemberReport:
+    """Ask one member for its status, findings, clock, alarms and metrics."""
+    report, member = MemberReport(url), MemberHttp(context, url)
+    # This comes first, because an idle member notices a hung disk only when it writes.
+    failure = await _connect(context, report)
+    try:
+        report.status, report.findings = await member.status(), await member.findings()
+    except REFUSALS:
+        raise
+    except TimeoutError:
+        report.error = "The member accepts connections, but does not answer"
+    except (OSError, CoordinatorError) as error:
+        report.error = _describe(failure or error)  # The SDK explains errors of TLS.
     else:
         with contextlib.suppress(OSError):
             report.metrics = await endpoint.metrics_of(context, url)
     return report
+
+
+async def _connect(context: Context, report: MemberReport) -> CoordinatorError | None:
+    """Connect as a client to time a commit and to read the clock and alarms; return any error."""
+    begun = time.monotonic()
+    try:
+        async with context.client(report.url) as client:
+            report.leaderless = client.leaderless
+            if report.leaderless is None:
+                # With a leader, the handshake is answered only after it is committed.
+                report.commit_seconds = time.monotonic() - begun
+            with contextlib.suppress(CoordinatorError):  # These calls may need a leader.
+                report.clock_seconds = await _clock_offset(client)
+                if "CORRUPT" in (await client.cluster.status()).alarms:
+                    raised = await client.cluster.alarms()
+                    report.corrupt = [alarm for alarm in raised if alarm.alarm == "CORRUPT"]
+    except REFUSALS:
+        raise
+    except CoordinatorError as error:
+        late = "A client could not connect and commit an entry in time"
+        is_unanswered = _FIRST_START.search(str(error)) is not None
+        report.commit_error = late if is_unanswered else message_of(error)
+        return error
+    return None
 
 
 async def confirm_slow_commit(context: Context, report: MemberReport) -> None:
@@ -227,7 +287,9 @@ async def _clock_offset(client: Client) -> float | None:
     """Estimate how far a member's clock is ahead of this machine's, in seconds."""
     before = time.time()
     clock = await client.cluster.revision_at()
-    return clock.now_ms / 1000 - (before + time.time()) / 2
+    # The member read its clock at some time during the call, which a slow disk can prolong.
+    reading = clock.now_ms / 1000
+    return reading - min(max(reading, before), time.time())
 
 
 # ---------------------------------------------------------------- checks
@@ -241,30 +303,64 @@ def run_checks(
         yield from _check_member(report, now)
     statuses = [report.status for report in reports if report.status is not None]
     yield _check_versions(statuses)
-    yield _check_shared_log(statuses) if _is_shared(statuses) else _check_leader(statuses)
+    serving = [report.status for report in reports if report.status and report.is_serving]
+    if _is_shared(statuses):
+        yield _check_shared_log(statuses)
+    else:
+        yield _check_leader(serving or statuses)
     yield _check_clocks(reports)
     yield from _check_backups(statuses, now)
-    yield from _reported(each for report in reports for each in report.findings)
+    yield from _reported(_current_findings(reports))
     if members and not _is_shared(statuses):
         yield _check_quorum(reports, [member for member in members if not member.is_learner])
 
 
+def _current_findings(reports: list[MemberReport]) -> Iterator[ClusterFinding]:
+    """Yield the members' findings; while some serve, the others speak only for themselves."""
+    is_served = any(report.is_serving for report in reports)
+    answered = {report.status.name for report in reports if report.status is not None}
+    for report in reports:
+        if (status := report.status) is None:
+            continue
+        # A relayed finding is some seconds older than its observer's own answer.
+        others = answered - {status.name}
+        findings = [each for each in report.findings if each.observer not in others]
+        if report.is_serving or not is_served:
+            yield from findings
+            continue
+        yield from (each for each in findings if each.member == status.member)
+        if (outage := report.outage) is not None and not outage.member:
+            yield ClusterFinding(
+                outage.kind,
+                outage.level,
+                f"Member {status.name!r} is cut off from the leader. Other members are serving",
+                f"Check the network, firewall and peer certificates of member {status.name!r}.",
+                outage.since_ms,
+                status.member,
+                observer=status.name,
+            )
+
+
 def _reported(found: Iterable[ClusterFinding]) -> Iterator[Finding]:
-    """Yield the problems that members detected themselves, each once, as the dashboard does."""
-    findings = {
-        (each.kind, each.member, each.domain, each.namespace, each.name): each for each in found
-    }
-    for each in findings.values():
-        since = f" (since {moment(each.since_ms)})" if each.since_ms else ""
+    """Yield the problems that members detected themselves, each once and with its observers."""
+    problems: dict[tuple[object, ...], list[ClusterFinding]] = {}
+    for each in found:
+        key = each.kind, each.member, each.domain, each.namespace, each.name
+        problems.setdefault(key, []).append(each)
+    for findings in problems.values():
+        each = findings[-1]
+        notes = [f"since {moment(each.since_ms)}"] if each.since_ms else []
+        if observers := sorted({repr(one.observer) for one in findings if one.observer}):
+            notes.append(f"observed by {', '.join(observers)}")
+        text = f"{each.found} ({'; '.join(notes)})" if notes else each.found
         level = "fail" if each.level == BAD else "warn"
-        yield Finding(level, each.kind.replace("_", " "), f"{each.found}{since}", each.advice)
+        yield Finding(level, each.kind.replace("_", " "), text, each.advice)
 
 
 def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     name = report.url
     if report.status is None:
-        advice = "Check whether the member is stopped, paused, or cut off from this machine."
-        yield Finding("fail", f"{name} reachable", report.error, advice)
+        yield Finding("fail", f"{name} reachable", report.error, NO_ANSWER)
         return
     status = report.status
     yield Finding("ok", f"{name} reachable", f"member {status.name!r}, {status.role}")
@@ -303,8 +399,17 @@ def _check_disk(report: MemberReport) -> Iterator[Finding]:
     """Check how long the log takes to sync: on one member's disk, and at a majority."""
     sync, faster = report.sync_time(), "Move the data directory to a faster, dedicated disk."
     is_disk_slow = sync is not None and sync.slow_seconds > SYNC_SECONDS
-    if sync is not None:
+    if pending := report.pending_sync_seconds():
+        is_disk_slow = True  # The histogram has only the syncs that have finished.
+        waiting = f"A log write has been pending for {pending:.1f} s"
+        yield Finding("warn", f"{report.url} disk", waiting, faster)
+    elif sync is not None:
         yield warn_if(is_disk_slow, f"{report.url} disk", f"{sync}", faster)
+    if report.outage is not None:
+        return  # That finding names the cause, and the client may have moved to another member.
+    if report.commit_error:
+        advice = "Check the members' disks, the network, and the load."
+        yield Finding("fail", f"{report.url} commit", report.commit_error, advice)
     if report.commit_seconds is None:
         return
     advice = faster
@@ -357,6 +462,8 @@ def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:
 
 
 def _check_leader(statuses: list[ClusterStatusResult]) -> Finding:
+    if not statuses:
+        return Finding("fail", "leader", "Unknown, because no member answered", NO_ANSWER)
     leaders = {status.leader for status in statuses}
     if len(leaders) == 1 and 0 not in leaders:  # 0: a member knows no leader.
         return Finding(
@@ -396,7 +503,7 @@ def _check_clocks(reports: list[MemberReport]) -> Finding:
     if not clocks:
         return Finding("warn", "clocks", "No member reported its time", "")
     skew = max(*clocks, 0.0) - min(*clocks, 0.0)
-    difference = f"at most {skew:.3f} s apart, including this machine"
+    difference = f"about {skew:.3f} s apart, including this machine"
     advice = "Synchronize the clocks of all machines, for example with chrony or ntpd."
     return warn_if(skew > CLOCK_SECONDS, "clocks", difference, advice)
 
@@ -443,7 +550,13 @@ def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Find
         if since:
             summary += f"; writes have been failing for {output.span(since)}"
         return Finding("fail", "majority", summary, QUORUM_LOST)
+    stalled = {report.status.member for report in reports if report.status and report.outage}
+    if not_serving := [repr(member.name) for member in voters if member.member in stalled]:
+        summary += f"; not serving: {', '.join(not_serving)}"
+        can_fail -= len(not_serving)
+    if can_fail < 0:
+        return Finding("fail", "majority", summary, "Restore these members.")
     if count > 1 and can_fail == 0:
-        advice = "Restore the unreachable members." if lost else "Add a voter."
+        advice = "Restore these members." if lost or not_serving else "Add a voter."
         return Finding("warn", "majority", f"{summary}; one more failure causes an outage", advice)
     return Finding("ok", "majority", f"{summary}; tolerated failures: {can_fail}")

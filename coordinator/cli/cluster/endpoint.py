@@ -16,6 +16,7 @@ from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from urllib.request import Request
 
     from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
@@ -95,12 +96,12 @@ async def metrics_of(context: Context, url: str) -> list[tuple[str, str, float]]
     Raises:
         OSError: It does not answer.
     """
-    samples = _SAMPLE.findall(await asyncio.to_thread(_http_get, context, f"{url}/metrics", 10))
+    samples = _SAMPLE.findall(await asyncio.to_thread(http_request, context, f"{url}/metrics", 10))
     return [(name, labels, float(value)) for name, labels, value in samples]
 
 
-def _http_get(context: Context, url: str, timeout: float) -> str:
-    """Fetch a page that needs no login.
+def http_request(context: Context, request: str | Request, timeout: float) -> str:
+    """Fetch a URL, or send a request, with the TLS options of the command line.
 
     Raises:
         OSError: It does not answer, or with an error.
@@ -108,11 +109,12 @@ def _http_get(context: Context, url: str, timeout: float) -> str:
     from http.client import HTTPException
     from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
+    url = request if isinstance(request, str) else request.full_url
     ssl_context = (context.tls or TLS()).context() if url.startswith("https://") else None
     # Like the SDK, ignore any HTTP proxy in the environment.
     opener = build_opener(ProxyHandler({}), HTTPSHandler(context=ssl_context))
     try:
-        with opener.open(url, timeout=timeout) as answer:
+        with opener.open(request, timeout=timeout) as answer:
             text: str = answer.read().decode()
             return text
     except HTTPException as error:
@@ -143,7 +145,7 @@ def _why_not_ready(context: Context, endpoint: str) -> str:
     from urllib.error import HTTPError
 
     try:
-        _http_get(context, f"{endpoint}/readyz", context.command_timeout)
+        http_request(context, f"{endpoint}/readyz", context.command_timeout)
     except HTTPError as error:
         with error:
             return ", ".join(error.read().decode("utf-8", "replace").split("\n")).strip(", ")
@@ -177,7 +179,7 @@ def _lacks_space(context: Context, endpoint: str) -> bool:
     from urllib.error import HTTPError
 
     try:
-        _http_get(context, f"{endpoint}/health", context.command_timeout)
+        http_request(context, f"{endpoint}/health", context.command_timeout)
     except HTTPError as error:
         with error:
             return b"NOSPACE" in error.read()

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
 import ssl
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from http.client import responses
 from ipaddress import ip_address
@@ -25,6 +23,7 @@ from h2.exceptions import ProtocolError
 
 from coordinator.domains.services.networks import Networks, host_and_port, unmapped
 from coordinator.domains.services.probing import REASON_CHARACTERS
+from coordinator.net import lookups
 from coordinator.net.probing import (
     NO_ANSWER,
     Streams,
@@ -39,8 +38,6 @@ READ_BYTES: Final = 4096
 """The most that is read of a gRPC response, or searched for a reason in an HTTP body."""
 OUTPUT_SECONDS: Final = 0.25
 """How long a failed HTTP probe waits for the body; the shortest timeout is twice as long."""
-RESOLVER_THREADS: Final = 8
-"""Threads that resolve names; a silent name server delays other names, and nothing else."""
 SERVING: Final = b"\x08\x01"
 """The beginning of a `grpc.health.v1.HealthCheckResponse` whose status is SERVING."""
 
@@ -58,8 +55,7 @@ class Dialer:
 
     def __init__(self, networks: Networks, resolve: Resolve | None = None) -> None:
         self._networks = networks
-        self._resolve = resolve or self._resolve_in_thread
-        self._threads: ThreadPoolExecutor | None = None
+        self._resolve = resolve or _system_addresses
         self._contexts: dict[bool, ssl.SSLContext] = {}
         """The TLS contexts, by whether they verify certificates."""
 
@@ -107,13 +103,9 @@ class Dialer:
         except ValueError:
             return await self._resolve(instance.address, instance.port)
 
-    async def _resolve_in_thread(self, name: str, port: int) -> list[str]:
-        if self._threads is None:
-            self._threads = ThreadPoolExecutor(RESOLVER_THREADS, "probed-names")
-        infos = await asyncio.get_running_loop().run_in_executor(
-            self._threads, lambda: socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)
-        )
-        return [str(address[0]) for *_, address in infos]
+
+async def _system_addresses(name: str, port: int) -> list[str]:
+    return [address for address, _ in await lookups.resolve(name, port)]
 
 
 async def _probe(

@@ -22,6 +22,7 @@ from coordinator.api.duties import RETRY_MS, RangeScan, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import ServiceProbed, record_probe
+from coordinator.net.lookups import dial_timeout
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ Ask = Callable[["Instance", "ProbeOptions"], Awaitable[str]]
 class _Lane:
     """A heap of instances by the time of their next probe, and the probes in flight.
 
-    Instances whose last probe timed out have a lane of their own, so that they delay no others.
+    Instances whose last probe was slow have a lane of their own, so that they delay no others.
     """
 
     due: list[tuple[int, bytes]] = field(default_factory=list)
@@ -73,7 +74,7 @@ class Prober:
         self._ask = ask
         self._failures: dict[bytes, _ProbeFailures] = {}
         """An entry for every probed instance, failing or not, by its probe key."""
-        self._lanes = _Lane(), _Lane()  # The second is for instances that timed out.
+        self._lanes = _Lane(), _Lane()  # The second is for instances whose probes are slow.
         self._is_leading = False
         self._scan = RangeScan(KEYS_PER_TICK)
         self._has_found_all = False
@@ -174,8 +175,10 @@ class Prober:
         assert self._ask is not None
         next_ms, hangs = _next_ms(key, instance, replica.now_ms), False
         timeout_s = probe.every_ms / 2000  # Half the interval.
+        now = asyncio.get_running_loop().time
+        slow_at = now() + timeout_s
         try:
-            async with asyncio.timeout(timeout_s):
+            async with dial_timeout(timeout_s):
                 reason = await self._ask(instance, options)
         except TimeoutError:
             reason, hangs = f"no answer within {timeout_s:g} s", True
@@ -200,7 +203,8 @@ class Prober:
                 )
         elif hangs:  # Retry at once, to detect a hang as quickly as a refused connection.
             next_ms = replica.now_ms
-        heappush(self._lanes[hangs].due, (next_ms, key))
+        is_slow = hangs or now() > slow_at  # A slow lookup is no failure, but occupies the lane.
+        heappush(self._lanes[is_slow].due, (next_ms, key))
 
 
 def _is_same_registration(one: KeyValue, other: KeyValue) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.domains.topics import model
+from coordinator.domains.topics import model, traces
 from coordinator.domains.topics.consumers import records as consumers
 from coordinator.domains.topics.planned import records as planned
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
@@ -66,6 +66,7 @@ ACCOUNTING: Final = Accounting(
     kinds={
         "topic": objects("topics", _topic_bytes),
         **dict.fromkeys(("floor", "leftovers", "ids", "rules", "idle"), overhead("topics")),
+        **dict.fromkeys((traces.KIND, traces.SUMMARIES), overhead("topics")),
         "message": objects("messages"),
         **dict.fromkeys(("id", "recent"), parts("messages")),
         "planned": objects("planned messages", _planned_bytes),
@@ -77,6 +78,7 @@ ACCOUNTING: Final = Accounting(
         "kept": objects(consumers.DEAD_USAGE_KIND, _replayed_bytes),
     },
     message_titles=("topics", "messages", "planned messages", consumers.DEAD_USAGE_KIND),
+    progress_titles=(consumers.USAGE_KIND,),
     settings=(TopicCreate,),
     essential=(
         TopicDelete,

@@ -9,6 +9,7 @@ from coordinator.api.checks import check_struct
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_choice, invalid
+from coordinator.api.login.visitors import visible_ranges
 from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, ListQuery, Live, Query
 from coordinator.api.route import Route, StreamPosition
@@ -32,6 +33,7 @@ from coordinator.domains.topics.retention_rules.operations import with_rule
 from coordinator.domains.topics.signals.operations import OPERATIONS as SIGNALS
 from coordinator.domains.topics.subscriptions import serve_subscribe, serve_subscribers
 from coordinator.domains.topics.totals import TopicTally
+from coordinator.state.permissions.rules import Requester
 from coordinator_sdk import errors
 from coordinator_sdk.errors import InvalidRequest, NotFound
 from coordinator_sdk.protocol.topics import (
@@ -128,6 +130,13 @@ def _list_ranges(request: TopicList) -> list[KeyRange]:
         model.every_message(request.namespace),
         _rules_range(request.namespace),
     ]
+
+
+def _visitor_ranges(request: TopicList, requester: Requester) -> list[KeyRange]:
+    ranges = [_rules_range(request.namespace)]
+    for kind in ("topic", "message"):
+        ranges += visible_ranges(requester.rights, request.namespace, model.DOMAIN, kind)
+    return sorted(ranges)
 
 
 def _read(view: View, request: TopicRead) -> TopicReadResult:
@@ -228,6 +237,7 @@ API = DomainApi(
                 descriptions={"pattern": "`*` matches one token, a final `>` one or more."},
             ),
             named_by="topic",
+            visitor_ranges=_visitor_ranges,
         ),
         TopicPublish: Change(
             check_publish,

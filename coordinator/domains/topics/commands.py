@@ -14,6 +14,7 @@ from coordinator.domains.topics import (
     message_ids,
     model,
     retention,
+    traces,
 )
 from coordinator.domains.topics.accounting import ACCOUNTING
 from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics, quota_relief
@@ -302,6 +303,8 @@ def _new_topic(txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | No
         record.inherited_age_ms = rule.retention.max_age_ms
         record.skips_to_origin = bool(rule.max_idle_ms) and record.origin > txn.restore_revision
         idle.start(txn, namespace, rule)
+    if txn.format >= features.TOPIC_TRACES and traces.covers(txn, namespace, topic):
+        record.skips_to_origin = record.origin > txn.restore_revision
     return record
 
 

@@ -3,14 +3,14 @@
 Sequence numbers are never reused. A topic that is recreated while its record remains continues from
 its last number. The record is forgotten within a day, or immediately if half of the storage quota
 or of the namespace's overhead allowance is in use. From then on, every new topic in the namespace
-starts above that number.
+starts above that number, and subscribers learn from `traces` what they have missed.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.domains.topics import leftovers, message_ids, model, retention
+from coordinator.domains.topics import leftovers, message_ids, model, retention, traces
 from coordinator.domains.topics.consumers import deleted_topics
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, TopicRecord
 from coordinator.domains.topics.planned import records as planned_records
@@ -52,6 +52,8 @@ def forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> N
     """Delete the record of a deleted topic, and make new topics start above its sequences."""
     txn.delete(model.topic_key(namespace, topic))
     deleted_topics.on_forget(txn, namespace, topic, record)
+    if txn.format >= features.TOPIC_TRACES:
+        traces.leave(txn, namespace, topic, record)
     key, used = model.floor_key(namespace), record.first_sequence - 1
     floor = txn.get(key)
     if used > (0 if floor is None else model.decode_floor(floor.value)):

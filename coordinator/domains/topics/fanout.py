@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
-from coordinator.domains.topics import model
+from coordinator.domains.topics import model, traces
 from coordinator.domains.topics.changed_topics import History, TopicSearch
 from coordinator.domains.topics.outstanding import Outstanding
 from coordinator.domains.topics.patterns import Patterns
@@ -62,6 +62,9 @@ _NAME_END = -10
 """Where the topic's name ends in the key of a message: a zero byte and the sequence follow."""
 AUDIENCE_MEMBERS_MAX = 500
 """Most subscriptions in an audience; once a turn has served this many, other audiences may wait."""
+FORGOTTEN_UNANNOUNCED_MAX = traces.TRACES_KEPT // 2
+"""Live subscriptions are sent their progress once this many topics were deleted and forgotten
+since the last such announcement. They thus stay ahead of the summaries of `traces`."""
 
 
 class Encoder(Protocol):
@@ -113,6 +116,7 @@ class _PatternAudience:
         positions: The last sequence of each topic that was sent while the audience has existed,
             until the record of that topic is gone.
         filtered_out: Messages filtered out since the members were last sent their progress.
+        is_progress_due: Whether the members are sent their progress regardless of that number.
         turns_waited: Turns in which it had something to send, but other audiences went first.
     """
 
@@ -123,6 +127,7 @@ class _PatternAudience:
     pending: list[TopicMessage] = field(default_factory=list)
     positions: dict[str, int] = field(default_factory=dict)
     filtered_out: int = 0
+    is_progress_due: bool = False
     turns_waited: int = 0
 
 
@@ -147,6 +152,10 @@ class LiveSubscription:
         """The first sequence wanted of topics for which the client sent no position."""
         self.audience: _PatternAudience | None = None
         """Set while it is live."""
+        self.in_turn = fanout.in_turn
+        """Calls the next step of the replay later, when it is its turn."""
+        self.after_step: Callable[[], None] | None = None
+        """Called after each step of the replay, which may have changed the memory that it keeps."""
         self._fanout = fanout
         self._is_scheduled = False
 
@@ -168,12 +177,16 @@ class LiveSubscription:
         if not self.is_closed:
             self.is_closed = True
             self._fanout.leave(self)
+            self.replay.discard()  # A queued step may keep the subscription for a while.
+            # These refer to its owner, and the garbage collector seldom visits old cycles.
+            self.after_step = None
+            self.in_turn = self._fanout.in_turn
 
     def schedule(self) -> None:
         """Schedule the next step of the replay, in turns with other long reads."""
         if not self._is_scheduled and not self.is_closed:
             self._is_scheduled = True
-            self._fanout.in_turn(self._step)
+            self.in_turn(self._step)
 
     def _step(self) -> None:
         self._is_scheduled = False
@@ -183,6 +196,8 @@ class LiveSubscription:
             return
         try:
             self._replay_some()
+            if self.after_step is not None:
+                self.after_step()
         except Exception as error:  # Skipping the message would leave a silent gap.
             self.outlet.fail_streams([self.id], error)
 
@@ -192,7 +207,7 @@ class LiveSubscription:
             read = self.replay.read(records, BATCH_MESSAGES_MAX, BATCH_BYTES_MAX, self.budget)
             for item in read:
                 self._send(item)
-        if self.replay.is_current(records):
+        if self.replay.is_current(records) and not self.is_closed:  # Sending can close it.
             self._fanout.join(self)
         else:
             self.schedule()
@@ -297,6 +312,8 @@ class Fanout:
         self._pending: list[_PatternAudience] = []
         """The audiences that have messages to send."""
         self._revision = 0
+        self._announced_revision = 0
+        self._forgotten_unannounced = 0
 
     def subscribe(
         self, request: TopicSubscribe, outlet: Outlet, id: int, peer: str = ""
@@ -400,12 +417,14 @@ class Fanout:
                     audience.pending.append(message)
 
     def on_topics_gone(self, revision: int, events: Sequence[Event]) -> None:
-        """Drop the positions in topics whose records were deleted.
+        """Drop the positions in topics whose records were deleted, and announce progress.
 
         A new topic of the same name starts above them, so they have no further use.
         """
         records = self.records()
         for event in events:
+            if event.prev_kv is not None:
+                self._count_forgotten(revision, event.prev_kv.mod_revision)
             if records.get(event.kv.key) is not None:
                 continue
             topic = model.topic_of(event.kv.key)
@@ -414,8 +433,21 @@ class Fanout:
                 audience.positions.pop(topic, None)
                 subscriptions += audience.members
             for subscription in subscriptions:
-                if topic not in subscription.request.after:  # Those override the start.
+                if topic in subscription.request.after:  # Those override the start.
+                    continue
+                if subscription.audience is None:
+                    subscription.replay.forget_later(topic)
+                else:
                     subscription.replay.positions.pop(topic, None)
+
+    def _count_forgotten(self, revision: int, deleted_revision: int) -> None:
+        if deleted_revision > self._announced_revision:
+            self._forgotten_unannounced += 1
+        if self._forgotten_unannounced >= FORGOTTEN_UNANNOUNCED_MAX:
+            self._announced_revision, self._forgotten_unannounced = revision, 0
+            for audience in self._audiences.values():
+                audience.is_progress_due = True
+                self._flush_soon(audience)
 
     def _flush_soon(self, audience: _PatternAudience) -> None:
         if not self._pending:
@@ -468,15 +500,17 @@ class Fanout:
             for message in batch:
                 audience.positions[message.topic] = message.sequence
             audience.revision = batch[-1].revision
-        if audience.filtered_out >= FILTER_SCAN_MAX:
+        if audience.is_progress_due or audience.filtered_out >= FILTER_SCAN_MAX:
             self._send_progress(audience)
 
     def _send_progress(self, audience: _PatternAudience) -> None:
-        """Send the members their progress, because many messages were filtered out."""
-        audience.filtered_out, audience.revision = 0, self._revision
+        """Send the members the revision up to which they have had all their messages."""
+        audience.filtered_out, audience.is_progress_due = 0, False
+        audience.revision = max(audience.revision, self._revision)
         for member in audience.members:
             if not member.outlet.is_full:
-                member.outlet.send([member.id], TopicMessages([], self._revision))
+                revision = max(self._revision, member.replay.revision)
+                member.outlet.send([member.id], TopicMessages([], revision))
 
     def _send(self, audience: _PatternAudience, batch: list[TopicMessage]) -> None:
         """Send a batch to the members that can take it; the others fall behind."""

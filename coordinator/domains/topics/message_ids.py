@@ -10,7 +10,7 @@ A topic remembers a limited number of ids, for a limited time. As with the age o
 time is measured without a clock, as `TICKS` ticks of a timer.
 
 An id is still remembered after retention has deleted its message. Deleting the topic clears its
-ids.
+ids, so from format 9 a topic is not deleted as idle while it has any.
 """
 
 from __future__ import annotations
@@ -178,6 +178,11 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         ages.forgotten, pause_ms = 0, TICK_MS
     txn.put(key, _encode(ages))
     txn.set_timer(key, pause_ms)
+
+
+def has_any(txn: DomainTxn, namespace: str, topic: str) -> bool:
+    """Return whether a topic remembers an id."""
+    return txn.get(_key(KIND, namespace, topic)) is not None
 
 
 def stop_aging(txn: DomainTxn, namespace: str, topic: str) -> None:

@@ -88,8 +88,8 @@ class TopicRecord(Struct, array_like=True):
         removal: The latest removal other than by a publish, from format 6.
         inherited_age_ms: The maximum age that it got from its rule or by default; None if that
             same age was then set explicitly.
-        skips_to_origin: Whether a reader below ``origin`` continues there without a gap. Under an
-            idle rule, such a position is normally the end of a forgotten topic of the same name.
+        skips_to_origin: Whether a reader below ``origin`` continues there. Such a position is in a
+            forgotten topic of the same name, whose trace decides whether there is a gap.
     """
 
     retention: Retention

@@ -8,7 +8,8 @@ published revision, so the subscription has caught up and can go live.
 
 No message is read from history, so compaction does not matter. Messages that retention deleted
 first are reported as a gap, in the place where the last of them would have come. A client that
-resumes by revision has therefore been sent every gap up to that revision.
+resumes by revision has therefore been sent every gap up to that revision. A topic can be
+forgotten at any time, so each step first reports the gaps in such topics.
 
 With a header filter, messages that don't match are read here and not sent. Now and then the client
 is sent its progress, so that a reconnect need not scan them again.
@@ -23,6 +24,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
 from coordinator.domains.topics import model, selection
+from coordinator.domains.topics.forgotten_gaps import ForgottenGaps
 from coordinator.domains.topics.model import TopicRecord
 from coordinator.state.domain import ListableRecords
 from coordinator_sdk.protocol.kv import KeyValue
@@ -125,6 +127,16 @@ class Replay:
         self._heap: list[tuple[int, str, _Cursor]] = []
         """The cursors that have messages, by the revision of their gap or else their next one."""
         self._topic_count = 0
+        self._sent_to = 0
+        """Every message up to here has been delivered, even if a round is under way."""
+        self._forgotten_gaps = ForgottenGaps(request, revision)
+        self._forgotten: set[str] = set()
+        """Forgotten topics whose positions are needed until the next step."""
+
+    def forget_later(self, topic: str) -> None:
+        """Drop the position in a forgotten topic, once it has been checked for a gap."""
+        if topic in self.positions:
+            self._forgotten.add(topic)
 
     def resume(self, revision: int, positions: dict[str, int]) -> None:
         """Continue from where live delivery has stopped.
@@ -138,6 +150,12 @@ class Replay:
             if sequence > self.positions.get(topic, 0):
                 self.positions[topic] = sequence
         self._close_round()
+
+    def discard(self) -> None:
+        """Free the positions and cursors of a subscription that has ended."""
+        self._close_round()
+        self.positions = {}
+        self._forgotten = set()
 
     def positions_with(self, later: dict[str, int], limit: int) -> dict[str, int]:
         """Return the positions merged with ``later`` ones, of at most ``limit`` topics."""
@@ -166,6 +184,9 @@ class Replay:
             Batches of messages and gaps, in order; possibly none although more will come.
         """
         items: list[Item] = []
+        if not self._forgotten_gaps.prepare(records):
+            return items
+        self._report_forgotten(records, items)
         if not self._prepare(records, items):
             return items
         batch: list[TopicMessage] = []
@@ -192,13 +213,37 @@ class Replay:
         ends_many_last = (
             self._start == LAST and not self._heap and len(self.positions) > LAST_REPEATED_MAX
         )
-        if ends_many_last or self._filtered_out >= (selection.FILTER_SCAN_MAX if self._heap else 1):
+        self._sent_to = max(self._sent_to, self._heap[0][0] - 1 if self._heap else self._horizon)
+        ends_forgotten = self._forgotten_gaps.is_progress_due and not self._heap
+        if ends_forgotten:
+            self._forgotten_gaps.is_progress_due = False
+        has_filtered = self._filtered_out >= (selection.FILTER_SCAN_MAX if self._heap else 1)
+        if ends_many_last or ends_forgotten or has_filtered:
             self._filtered_out = 0
             items.append(TopicMessages([], self._heap[0][0] - 1 if self._heap else self._horizon))
         if not self._heap:
             self.revision = self._horizon
             self._close_round()
         return items
+
+    def _report_forgotten(self, records: PublishedRecords, items: list[Item]) -> None:
+        """Add the gaps in forgotten topics, which replace the cursors in those topics."""
+        sent_to = max(self.revision, self._sent_to)
+        found = self._forgotten_gaps.find(records, records.revision, sent_to, self.positions)
+        if gaps := {gap.topic: gap for gap in found}:
+            for _, topic, cursor in self._heap:
+                if topic in gaps and cursor.gap is not None:
+                    gaps[topic].after_sequence = cursor.gap.after_sequence
+            self._heap = [entry for entry in self._heap if entry[1] not in gaps]
+            heapq.heapify(self._heap)
+        for gap in found:
+            items.append(gap)
+            if gap.topic in self.positions:
+                self.positions[gap.topic] = gap.first_sequence - 1
+        while self._forgotten:
+            topic = self._forgotten.pop()
+            if records.get(model.topic_key(self._namespace, topic)) is None:
+                self.positions.pop(topic, None)
 
     def _close_round(self) -> None:
         self._to_open = None
@@ -294,6 +339,9 @@ class Replay:
             last = selection.last_up_to(records, self._namespace, topic, sequence, self._after)
             if last:
                 return last - 1, None
+            removal = model.latest_removal(records, self._namespace, topic, record)
+            if removal is not None and 0 < revision_before <= self._after < removal.revision:
+                return sequence - 1, TopicGap(topic, sequence, sequence - 2)
         if revision_before > self._after:
             return sequence - 1, TopicGap(topic, sequence, 0, predates_start)
         if first is None or first.mod_revision > self._after:

@@ -16,6 +16,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
+from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
 from coordinator.api.session_end import SessionEndWatch, no_session
@@ -25,7 +26,7 @@ from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.keyspace.refusals import lost_in_failover
 from coordinator.state.sessions import records
-from coordinator_sdk.errors import CoordinatorError, FutureRevision
+from coordinator_sdk.errors import CoordinatorError, Exhausted, FutureRevision
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
@@ -52,6 +53,9 @@ REPLAY_SECONDS = 0.002
 """Time for the steps of replays in one turn of an otherwise idle member."""
 REPLAY_SECONDS_MAX = 0.02
 """The same on a busy member."""
+POSITION_BYTES = 256
+CURSOR_BYTES = 768
+"""About how much memory a topic takes in a subscription, and how much more during a replay."""
 
 
 class ReplaySteps:
@@ -107,15 +111,12 @@ class Feed:
         self._topic_watcher: Watcher | None = None
         self.fanout = Fanout(
             namespace,
-            self._view,
+            lambda: NowView(node.keyspace),
             loop.call_soon,
             ReplaySteps(node.turns.soon, time.monotonic).add,
             clock_ms=lambda: node.replica.wall_ms,
             history=lambda revision: node.keyspace.log.events(revision),
         )
-
-    def _view(self) -> NowView:
-        return NowView(self._node.keyspace)
 
     def open(self) -> None:
         """Start the watches that are not running."""
@@ -127,7 +128,14 @@ class Feed:
             self._watcher = self._node.hub.watch_local(watch, self.fanout.on_events, self._lost)
         if self._topic_watcher is None:
             start, end = model.topics(self.fanout.namespace)
-            watch = Watch(start, end, self._node.keyspace.revision + 1, no_put=True, space=SYSTEM)
+            watch = Watch(
+                start,
+                end,
+                self._node.keyspace.revision + 1,
+                prev_kv=True,
+                no_put=True,
+                space=SYSTEM,
+            )
             self._topic_watcher = self._node.hub.watch_local(
                 watch, self.fanout.on_topics_gone, self._lost_topics
             )
@@ -170,6 +178,7 @@ class SubscriptionStream:
         self._feed = feed
         self._subscription: LiveSubscription | None = None
         self._session: SessionEndWatch | None = None
+        self._charged_bytes = 0
 
     def begin(self, request: TopicSubscribe) -> None:
         """Subscribe, and send the first item."""
@@ -180,7 +189,34 @@ class SubscriptionStream:
         self._subscription = self._feed.fanout.subscribe(
             request, connection, self._id, connection.caller.origin
         )
+        if connection.quota_use is not None and connection.quota_use.is_visitor:
+            self._subscription.after_step = self._charge_replay
+            # With one account, the visitor's requests would wait behind all of its replays.
+            account = f"replays of {untrusted_account(connection.node, connection.caller)}"
+            self._subscription.in_turn = partial(self._in_visitors_turn, account)
         self._subscription.start()
+
+    def _in_visitors_turn(self, account: str, step: Callable[[], None]) -> None:
+        turns = self._connection.node.untrusted_turns
+        asyncio.get_running_loop().call_soon(turns.run, account, step)
+
+    def _charge_replay(self) -> None:
+        """Charge a visitor for the topics that its pattern has matched; end if that is too much."""
+        subscription, quota_use = self._subscription, self._connection.quota_use
+        assert subscription is not None
+        assert quota_use is not None
+        request, positions = subscription.request, len(subscription.replay.positions)
+        size = max(0, positions - len(request.after)) * POSITION_BYTES
+        if subscription.audience is None:
+            view = NowView(self._connection.node.keyspace)
+            topics = view.count(*model.topics(request.namespace, request.pattern))
+            size += min(positions, topics) * CURSOR_BYTES
+        try:
+            quota_use.charge(self._id, size - self._charged_bytes)
+        except Exhausted as error:
+            self._end(error)
+        else:
+            self._charged_bytes = size
 
     def _end(self, error: CoordinatorError) -> None:
         self.cancel()
@@ -195,6 +231,7 @@ class SubscriptionStream:
         """End the subscription: the client has cancelled it, or is gone."""
         if self._session is not None:
             self._session.cancel()
+            self._session = None
         if self._subscription is not None:
             self._subscription.cancel()
         self._feed.close_if_idle()

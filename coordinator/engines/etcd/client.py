@@ -26,6 +26,7 @@ from coordinator.engines.etcd.releases import check_release
 from coordinator.engines.shared.core.ports import LogError, LogFull, LogRefused, LogUnreachable
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.codes import Code
+from coordinator.net.lookups import Target, resolve
 from coordinator.wire.etcd_texts import NO_SPACE
 from coordinator_sdk.files import read_secret
 from coordinator_sdk.protocol.auth import (
@@ -267,8 +268,9 @@ class EtcdClient:
         for _ in range(len(self._addresses)):
             address = self._addresses[0]
             try:
+                targets = await resolve(address.host, address.port)
                 async with lenient_timeout(self._timeout_s * self._timeout_factor):
-                    return await self._connect_to(address)
+                    return await self._connect_to(address, targets)
             except TimeoutError:
                 self._timeout_factor = min(2 * self._timeout_factor, TIMEOUT_FACTOR_MAX)
                 problems[f"{address}: no answer within {self._timeout_s:g} s"] = False
@@ -278,9 +280,11 @@ class EtcdClient:
         kind = LogRefused if all(problems.values()) else LogUnreachable
         raise kind(f"no etcd member is usable: {'; '.join(problems)}")
 
-    async def _connect_to(self, address: Address) -> GrpcConnection:
+    async def _connect_to(self, address: Address, targets: Sequence[Target]) -> GrpcConnection:
         """Connect to a member, log in, and check its role and release."""
-        connection = await dial(address, self._tls() if address.scheme == "https" else None)
+        connection = await dial(
+            address, self._tls() if address.scheme == "https" else None, targets
+        )
         try:
             if self._settings.user:
                 await self._log_in(connection)

@@ -22,9 +22,11 @@ from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.codes import Code
 from coordinator.net.grpc.frames import ConnectionBroken, H2Error
 from coordinator.net.grpc.hpack_decoder import HpackDecoder
+from coordinator.net.lookups import Target, connect_in_order, resolve
 
 if TYPE_CHECKING:
     import ssl
+    from collections.abc import Sequence
 
     from coordinator.config import Address
     from coordinator.net.grpc.classes import Message, Method
@@ -440,18 +442,23 @@ def _failure_of(headers: dict[bytes, bytes]) -> CallFailed | None:
     return CallFailed(Code(code) if code <= max(Code) else Code.UNKNOWN, message)
 
 
-async def dial(address: Address, context: ssl.SSLContext | None) -> GrpcConnection:
+async def dial(
+    address: Address, context: ssl.SSLContext | None, targets: Sequence[Target] = ()
+) -> GrpcConnection:
     """Connect to a server.
 
     Args:
         address: Its host and port.
         context: For TLS; None for plain text.
+        targets: The addresses of its host, if the caller has resolved it.
 
     Raises:
         OSError: It can't be reached, or TLS fails.
     """
     host = f"[{address.host}]" if ":" in address.host else address.host
-    _, connection = await asyncio.get_running_loop().create_connection(
-        partial(GrpcConnection, f"{host}:{address.port}"), address.host, address.port, ssl=context
-    )
+    protocol = partial(GrpcConnection, f"{host}:{address.port}")
+    connect = partial(asyncio.get_running_loop().create_connection, protocol)
+    targets = targets or await resolve(address.host, address.port)
+    connection: GrpcConnection
+    _, connection = await connect_in_order(connect, targets, context, address.host)
     return connection

@@ -15,6 +15,7 @@ from typing import Final
 from coordinator.engines.postgres.errors import log_error
 from coordinator.engines.postgres.server import Host, IsStandby, PostgresServer, Session, name_of
 from coordinator.engines.shared.core.ports import LogError, LogRefused, LogUnreachable
+from coordinator.net.lookups import dial_timeout
 
 WAIT_SECONDS: Final = 1.5
 """How long a silent server delays the next attempt."""
@@ -83,7 +84,7 @@ class Dialer:
 
     async def _attempt(self, host: Host, seconds: float) -> Session | LogError:
         try:
-            async with asyncio.timeout(seconds):
+            async with dial_timeout(seconds):
                 return await self._server.open_session(*host)
         except Exception as error:
             return log_error(error, name_of(host))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 import asyncpg
@@ -13,6 +14,7 @@ from coordinator.config.postgres_rules import parse_postgres_url
 from coordinator.engines.postgres.certificates import require_files, system_context
 from coordinator.engines.postgres.passfile import password_from_file
 from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
+from coordinator.net.lookups import connect_in_order, resolve
 
 ReadPassword = Callable[[], str]
 Host = tuple[str, int | None]
@@ -47,6 +49,25 @@ def name_of(host: Host) -> str:
     """Return the display name of a server."""
     address, port = host
     return f"PostgreSQL at {address or 'the default address'}{f':{port}' if port else ''}"
+
+
+class _ResolvingLoop:
+    """The running event loop, except that it looks up names with `resolve`.
+
+    asyncpg needs the host's name for TLS and for the password file, and accepts no separate
+    address. It leaves the lookup to the loop that it is given.
+    """
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loop, name)
+
+    async def create_connection(self, factory: Any, host: str, port: int, ssl: Any = None) -> Any:
+        """Connect to a host; return the transport and the protocol."""
+        connect = partial(self._loop.create_connection, factory)
+        return await connect_in_order(connect, await resolve(host, port), ssl, host)
 
 
 class PostgresServer:
@@ -100,6 +121,7 @@ class PostgresServer:
                 self._address.url,
                 host=host or None,
                 port=port,
+                loop=_ResolvingLoop(),
                 timeout=None,
                 target_session_attrs="any",  # The greeting finds the primary.
                 statement_cache_size=0 if self.is_pooled else 100,

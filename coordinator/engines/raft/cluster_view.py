@@ -15,9 +15,11 @@ from coordinator.engines.raft.keepalive import Keepalive
 from coordinator.engines.raft.leader_watch import LeaderWatch
 from coordinator.engines.raft.membership_changes import Membership
 from coordinator.engines.raft.rebuild import Rebuild
+from coordinator.engines.raft.silence_watch import SilenceWatch
 from coordinator.net.peers.errors import CannotListenForPeers
 from coordinator.net.peers.network import StreamNetwork
 from coordinator.node.cluster_view import ClusterView, MemberRemoved, MembershipEnded, ReleaseTooOld
+from coordinator.node.faults.stall import Progress
 from coordinator.node.membership.bootstrap import may_run_without_peers, own_peer_urls
 from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
 from coordinator.state.machine import formats
@@ -38,6 +40,9 @@ _log = logging.getLogger("coordinator.node")
 
 LEADER_WAIT_MS = 2000
 """How long requests wait for a leader, in addition to two election timeouts."""
+STALL_MS = 1750
+"""How long committed entries may wait, so that clients are released within two seconds. It grows in
+proportion to an election timeout of more than a second."""
 
 
 class RaftClusterView(ClusterView):
@@ -65,9 +70,14 @@ class RaftClusterView(ClusterView):
         self._build_forwarding(host.environment.random)
         self._build_snapshots(host)
         self._build_peers(host)
+        self._silence_watch = SilenceWatch(
+            self._raw, self._peers.heard_ms, self.silence_reports, self._election_timeout_ms
+        )
+        self.stall_limit_ms = max(STALL_MS, STALL_MS * self._election_timeout_ms // 1000)
         self.leader_watch = LeaderWatch(
             self._raw,
             self._peers.heard_ms,
+            is_linked=network.is_linked,
             timeout_ms=self._election_timeout_ms,
             boottime_ns=host.environment.boottime_ns,
         )
@@ -207,14 +217,20 @@ class RaftClusterView(ClusterView):
         voters = self._replica.machine.conf_state.voters
         return any(voter != self._member_id and self._is_linked(voter) for voter in voters)
 
-    def reaches_leader(self) -> bool:
-        """Return whether the leader is linked or, on the leader, a majority of the voters."""
-        own, lead = self._member_id, self._replica.standing.lead
-        if lead != own:
-            return lead != 0 and self._network.is_linked(lead)
-        voters = self._replica.machine.conf_state.voters
-        linked = sum(voter == own or self._network.is_linked(voter) for voter in voters)
-        return 2 * linked > len(voters)
+    def progress(self) -> Progress:
+        """Return this member's positions in the log.
+
+        A follower learns of no commits while it receives a snapshot, or until it has stored the
+        leader's term, which a majority has done already.
+        """
+        raw = self._raw
+        lacks_term = raw.lead != 0 and not self._booted.order.is_term_durable
+        return Progress(
+            applied=self._replica.machine.index,
+            committed=raw.committed,
+            received=raw.last_index if raw.lead else raw.committed,
+            is_left_behind=lacks_term or self._receiver.is_awaited,
+        )
 
     async def leave(self) -> None:
         """Transfer leadership before stopping, if this member leads and is not the only voter."""
@@ -283,7 +299,7 @@ class RaftClusterView(ClusterView):
 
     def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
         """Ask the leader to renew leases or report their remaining time; see `Keepalive.ask`."""
-        if self.leader_watch.is_leaderless:
+        if self.leader_watch.refuses_renewals:
             done(self.leader_watch.error)
             return
         self._keepalive.ask(leases, done, ttl_only=ttl_only)
@@ -307,8 +323,8 @@ class RaftClusterView(ClusterView):
 
     def tick(self) -> None:
         """Run the periodic checks and timeouts."""
-        self.leader_watch.tick(self._replica.now_ms)
         self._failover.tick()
+        self._silence_watch.tick(self._replica.now_ms)
         self._forwarding.tick()
         self._keepalive.tick()
         self.membership.tick()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from coordinator.node.faults.leader_state import LeaderState
+from coordinator.node.faults.serving import Cause, ServingState
 from coordinator.raft.quorum import joint_committed
 from coordinator_sdk.errors import NoLeader
 
@@ -17,18 +17,19 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 
-class LeaderWatch(LeaderState):
+class LeaderWatch(ServingState):
     """Checks on every tick whether this member still has a leader, or leads a majority.
 
     A follower counts from its last contact with the leader, not from when it dropped the leader,
     and allows two election timeouts: one for the others to notice, one for the vote. A leader that
     has not heard from a majority for one timeout is about to be replaced. It sends its clients away
     even before it steps down, which takes a failed quorum check, and those run only once per
-    timeout.
+    timeout. A follower that hears the leader but cannot send to it has no contact.
 
     Args:
         raw: The Raft core.
         last_contact_ms: When each member was last heard from, on the replica's clock.
+        is_linked: Returns whether this member can send to another one.
         timeout_ms: The election timeout.
         boottime_ns: A monotonic clock that includes suspended time.
     """
@@ -38,18 +39,18 @@ class LeaderWatch(LeaderState):
         raw: RawNode,
         last_contact_ms: Mapping[int, int],
         *,
+        is_linked: Callable[[int], bool],
         timeout_ms: int,
         boottime_ns: Callable[[], int],
     ) -> None:
-        super().__init__()
+        super().__init__(boottime_ns)
+        self._is_linked = is_linked
         self._raw = raw
         self._last_contact_ms = last_contact_ms
         self._timeout_ms = timeout_ms
         self._limit_ms = 2 * timeout_ms
-        self._leaderless_ms = 0
         self._leader_seen_ms = -1
         """Last contact with the leader or, if this member leads, with a majority."""
-        self._boottime_ns = boottime_ns
         self._leader_seen_ns = boottime_ns()
         """The same moment on the clock that includes suspended time."""
         self._now_ms = 0
@@ -58,27 +59,24 @@ class LeaderWatch(LeaderState):
         self._is_lost = False
         self._was_silent = False
 
-    @property
-    def is_leaderless(self) -> bool:
-        """Whether there has been no leader for so long that requests are refused."""
-        if not self._is_lost:
-            return False
+    def _has_contact(self) -> bool:
         raw = self._raw
-        # A leader elected since the last tick has just heard from a majority.
-        is_old_leader = raw.is_leader and self._last_leader == (raw.lead, raw.term)
-        return not raw.lead or is_old_leader
+        if not raw.is_leader:
+            return raw.lead != 0 and self._is_linked(raw.lead)
+        voters, _ = raw.voters
+        linked = sum(voter == raw.id or self._is_linked(voter) for voter in voters)
+        return 2 * linked > len(voters)
 
-    @property
-    def leaderless_ms(self) -> int:
-        """Time without a leader as of the last tick; 0 unless `is_leaderless`.
+    def _silence_cause(self) -> Cause | None:
+        raw = self._raw
+        if raw.is_leader:
+            # A leader elected since the last tick has just heard from a majority.
+            return Cause.NO_LEADER if self._last_leader == (raw.lead, raw.term) else None
+        if not raw.lead:
+            return Cause.NO_LEADER
+        return None if self._is_linked(raw.lead) else Cause.NO_LINK
 
-        This member's state may be that stale.
-        """
-        return self._leaderless_ms if self._leaderless_ms and self.is_leaderless else 0
-
-    @property
-    def error(self) -> NoLeader:
-        """The error for requests without a leader; it gives the duration and the silent voters."""
+    def _silence_error(self) -> NoLeader:
         incoming, outgoing = self._raw.voters
         voters = sorted({*incoming, *outgoing})
         silent = [
@@ -95,8 +93,7 @@ class LeaderWatch(LeaderState):
             silent=[f"{voter:016x}" for voter in silent],
         )
 
-    def tick(self, now_ms: int) -> None:
-        """Check whether there is a leader, and call back if that has changed."""
+    def _measure_silence(self, now_ms: int) -> int:
         self._log_changes()
         self._now_ms = now_ms
         raw, seen_before_ms = self._raw, self._leader_seen_ms
@@ -105,7 +102,7 @@ class LeaderWatch(LeaderState):
         if raw.is_leader:
             self._leader_seen_ms = max(self._leader_seen_ms, self._majority_heard_ms(now_ms))
             self._limit_ms = self._timeout_ms
-        elif raw.lead:
+        elif self._has_contact():
             self._leader_seen_ms = max(
                 self._leader_seen_ms, self._last_contact_ms.get(raw.lead, now_ms)
             )
@@ -115,17 +112,12 @@ class LeaderWatch(LeaderState):
             # After a process pause, queued frames are read only after the first tick: allow two.
             self._is_lost = is_silent and self._was_silent
         else:
-            self._is_lost = not raw.lead and (self._is_lost or is_silent)
+            self._is_lost = not self._has_contact() and (self._is_lost or is_silent)
         self._was_silent = is_silent
-        was_lost = self._leaderless_ms > 0
         clock_ns = self._boottime_ns()
         if self._leader_seen_ms != seen_before_ms:
             self._leader_seen_ns = clock_ns - 1_000_000 * (now_ms - self._leader_seen_ms)
-        self._leaderless_ms = (
-            max(1, (clock_ns - self._leader_seen_ns) // 1_000_000) if self._is_lost else 0
-        )
-        if self._is_lost != was_lost:
-            self._notify(is_lost=self._is_lost)
+        return max(1, (clock_ns - self._leader_seen_ns) // 1_000_000) if self._is_lost else 0
 
     def _majority_heard_ms(self, now_ms: int) -> int:
         """Return the latest time since which a majority, counting this member, was heard from."""

@@ -82,6 +82,11 @@ class RaftOrder:
         """How many proposals of this member wait for their entry."""
         return len(self._in_flight)
 
+    @property
+    def is_term_durable(self) -> bool:
+        """Whether the term and vote are on disk; until then, this member answers no leader."""
+        return self._unsynced is None
+
     # ------------------------------------------------------------ proposals
 
     def propose(self, proposals: list[Proposal]) -> list[Proposal]:

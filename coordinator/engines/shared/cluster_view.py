@@ -15,10 +15,11 @@ from coordinator.engines.shared.boot import fetch_snapshot, require_release
 from coordinator.engines.shared.core.batch import place_of
 from coordinator.engines.shared.driver import LogDriver
 from coordinator.engines.shared.links import LogLinks
-from coordinator.engines.shared.log_watch import LogWatch
+from coordinator.engines.shared.log_watch import SILENT_MS, LogWatch
 from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
 from coordinator.engines.shared.snapshots import SnapshotWriter
 from coordinator.node.cluster_view import ClusterView, LogUnusable
+from coordinator.node.faults.stall import Progress
 from coordinator.node.membership.bootstrap import publication
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.state.machine import formats
@@ -80,6 +81,7 @@ class SharedClusterView(ClusterView):
     """
 
     leader_watch: LogWatch
+    stall_limit_ms = SILENT_MS
 
     def __init__(self, booted: BootedReplica, host: ClusterHost) -> None:
         self._booted = booted
@@ -173,9 +175,10 @@ class SharedClusterView(ClusterView):
         """Whether another replica is alive."""
         return bool(self.reachable_members())
 
-    def reaches_leader(self) -> bool:
-        """Return whether the log answers."""
-        return not self.leader_watch.is_leaderless
+    def progress(self) -> Progress:
+        """Return this replica's positions in the log, where every batch is committed."""
+        end = self._driver.end
+        return Progress(applied=self._order.place.position, committed=end, received=end)
 
     @property
     def has_served(self) -> bool:
@@ -226,7 +229,7 @@ class SharedClusterView(ClusterView):
 
     def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
         """Renew leases or, with ``ttl_only``, report their remaining time."""
-        if self.leader_watch.is_leaderless:
+        if self.leader_watch.refuses_renewals:
             done(self.leader_watch.error)
             return
         order = self._order
@@ -259,7 +262,6 @@ class SharedClusterView(ClusterView):
         """Run the periodic checks and timeouts."""
         replica = self._replica
         machine, now_ms = replica.machine, replica.now_ms
-        self.leader_watch.tick(now_ms)
         self._links.tick(now_ms, machine.members)
         if (alive := self._order.liveness.alive()) != self._alive:
             self._alive = alive

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from coordinator.node.faults.leader_state import LeaderState
+from coordinator.node.faults.serving import Cause, ServingState
 from coordinator_sdk.errors import NoLeader
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ SILENT_MS: Final = 3000
 """Silence after which requests are refused. A healthy log delivers a batch every second."""
 
 
-class LogWatch(LeaderState):
+class LogWatch(ServingState):
     """Checks on every tick whether the log answers, and counts changes of the replica on duty.
 
     Args:
@@ -29,29 +29,21 @@ class LogWatch(LeaderState):
     """
 
     def __init__(self, order: SharedOrder, system: str, *, boottime_ns: Callable[[], int]) -> None:
-        super().__init__()
+        super().__init__(boottime_ns)
         self._order = order
         self._system = system
-        self._boottime_ns = boottime_ns
         self._heard_ns = boottime_ns()
         self._began_ms = -1
         self._was_silent = False
-        self._silent_ms = 0
         self._duty_replica = 0
 
-    @property
-    def is_leaderless(self) -> bool:
-        """Whether the log has been silent for so long that requests are refused."""
-        return self._silent_ms > 0
+    def _has_contact(self) -> bool:
+        return self._order.is_connected
 
-    @property
-    def leaderless_ms(self) -> int:
-        """How long the log has been silent as of the last tick; 0 unless `is_leaderless`."""
-        return self._silent_ms
+    def _silence_cause(self) -> Cause:
+        return Cause.NO_LEADER
 
-    @property
-    def error(self) -> NoLeader:
-        """The error that requests get while the log is silent."""
+    def _silence_error(self) -> NoLeader:
         return NoLeader(
             f"{self._system}, which stores the log, has not responded to this replica for "
             f"{self._silent_ms / 1000:.0f} s",
@@ -59,8 +51,7 @@ class LogWatch(LeaderState):
             silent=[],
         )
 
-    def tick(self, now_ms: int) -> None:
-        """Check whether the log answers, and call back if that has changed."""
+    def _measure_silence(self, now_ms: int) -> int:
         duty_replica = self._order.place.duty_replica
         if duty_replica not in (0, self._duty_replica):
             self._duty_replica = duty_replica
@@ -69,13 +60,11 @@ class LogWatch(LeaderState):
         if self._began_ms < 0:
             self._began_ms = now_ms
         silent_ms = min(self._order.silent_ms, now_ms - self._began_ms)
-        clock_ns, was_lost = self._boottime_ns(), self.is_leaderless
+        clock_ns = self._boottime_ns()
         is_silent = silent_ms > SILENT_MS
         if not is_silent:
             self._heard_ns = clock_ns - 1_000_000 * silent_ms
-            self._silent_ms = 0
-        elif self._was_silent:  # Takes two ticks: after a process pause, read the backlog first.
-            self._silent_ms = max(1, (clock_ns - self._heard_ns) // 1_000_000)
+        # This takes two ticks, so that the backlog is read first after a process pause.
+        is_lost = is_silent and self._was_silent
         self._was_silent = is_silent
-        if self.is_leaderless != was_lost:
-            self._notify(is_lost=self.is_leaderless)
+        return max(1, (clock_ns - self._heard_ns) // 1_000_000) if is_lost else 0

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from coordinator.config import parse_url
+from coordinator.net.lookups import dial_timeout, resolve
 from coordinator.net.peers.connection import Ending, PeerConnection, PeerConnections
 from coordinator.net.peers.errors import PeerUnreachable
 from coordinator.net.peers.frames import Kind, ProtocolViolation
 from coordinator.net.peers.hello import decode_hello, encode_hello
-from coordinator_sdk.reaching import addresses_of, first_of
+from coordinator_sdk.reaching import first_of
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import Callable
 
     from coordinator.config import Address
@@ -71,7 +71,7 @@ class Dialler:
             PeerUnreachable: There was no answer in time.
         """
         try:
-            async with asyncio.timeout(self.limits.handshake_s):
+            async with dial_timeout(self.limits.handshake_s):
                 connection = await self._connect(url)
                 try:
                     return connection, await self._greet(connection, hello, on_frame or _unexpected)
@@ -92,8 +92,8 @@ class Dialler:
             raise Misconfigured(f"{url}: no peer certificates are configured")
         try:
             attempts = [
-                partial(self._open, address, credentials, *socket_address)
-                for socket_address in await addresses_of(address.host, address.port)
+                partial(self._open, address, credentials, *target)
+                for target in await resolve(address.host, address.port)
             ]
             connection, transport = await first_of(attempts, lambda late: late[0].abort())
         except ConnectionRefusedError:
@@ -103,7 +103,8 @@ class Dialler:
             if "[SSL" in str(error):
                 raise Misconfigured(f"{url}: {error}") from None
             kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
-            raise kind(f"{url}: {error}") from None
+            # A TLS handshake that is cut short raises an error without a text.
+            raise kind(f"{url}: {str(error) or 'the other side closed the connection'}") from None
         # A closed transport may have lost its TLS object; `_greet` reports such a connection.
         if credentials and connection.is_open and (problem := credentials.admit(transport)):
             connection.abort()
@@ -114,15 +115,14 @@ class Dialler:
         self,
         address: Address,
         credentials: TlsCredentials | None,
-        family: socket.AddressFamily,
-        socket_address: tuple[Any, ...],
+        host: str,
+        port: int,
     ) -> tuple[PeerConnection, asyncio.Transport]:
         """Connect to one address of a host; return the connection and its transport."""
         transport, connection = await asyncio.get_running_loop().create_connection(
             partial(PeerConnection, self.limits, self._connections),
-            str(socket_address[0]),
-            socket_address[1],
-            family=family,
+            host,
+            port,
             ssl=credentials.client if credentials else None,
             server_hostname=address.host if credentials else None,
         )

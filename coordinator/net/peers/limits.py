@@ -13,7 +13,7 @@ class TransportLimits:
         hello_bytes_max: The largest frame during the handshake.
         unsent_bytes_max: The write buffer of one outgoing link; above it, frames are dropped.
         handshakes_max: Incoming connections that may be in the handshake; more are closed.
-        handshake_s: Timeout for the hello on a new connection, and for dialling as a whole.
+        handshake_s: Timeout for the hello on a new connection, and for dialling after the lookup.
         ping_interval_s: The interval between pings.
         silent_pings_max: Ping intervals without any data after which a connection is aborted.
         backoff_s_min: The first pause before dialling again; it doubles with every failure.

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
+import math
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -172,6 +174,9 @@ class OutgoingLink:
 
     async def _maintain(self) -> None:
         loop = asyncio.get_running_loop()
+        # Members that start together miss each other briefly, which deserves no warning.
+        patience_s = self.dialler.limits.handshake_s
+        warn_at_s = loop.time() + patience_s
         while not self._is_stopped:
             self._nudged.clear()
             try:
@@ -181,11 +186,15 @@ class OutgoingLink:
             except Misconfigured as error:
                 self._report_refusal(str(error))
             except PeerUnreachable as unreachable:
-                logger.debug("member %x is unreachable: %s", self.dialler.member, unreachable)
+                level = logging.DEBUG
+                if loop.time() >= warn_at_s:
+                    level, warn_at_s = logging.WARNING, math.inf
+                logger.log(level, "member %x is unreachable: %s", self.dialler.member, unreachable)
             else:
                 self._reported.clear()
                 since_s = loop.time()
                 await self._use(connection)
+                warn_at_s = loop.time() + patience_s
                 if loop.time() - since_s > self.dialler.limits.backoff_s_max:
                     self._backoff.reset()
             with contextlib.suppress(TimeoutError):

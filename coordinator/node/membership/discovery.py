@@ -13,6 +13,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 import msgspec
 
 from coordinator.config import ConfigError
+from coordinator.net.lookups import dial_timeout
 from coordinator.node.membership.discovery_client import DiscoveryClient, error_message
 from coordinator.node.membership.initial_cluster import InitialCluster, member_id, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls, discover_srv
@@ -205,7 +206,7 @@ async def _ask(
     for client in clients:
         endpoint = client.endpoint
         try:
-            async with asyncio.timeout(REQUEST_SECONDS):
+            async with dial_timeout(REQUEST_SECONDS):
                 status, answer = await client.request(method, target, body)
         except TimeoutError:
             reasons.append(f"{endpoint} did not respond within {REQUEST_SECONDS:.0f} s")

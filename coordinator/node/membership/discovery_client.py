@@ -15,10 +15,12 @@ import os
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from coordinator.config import Address
+from coordinator.net.lookups import resolve
 from coordinator_sdk.credentials import (
     API_KEY_VARIABLE,
     CA_VARIABLE,
@@ -30,7 +32,7 @@ from coordinator_sdk.credentials import (
     Password,
     credential_of,
 )
-from coordinator_sdk.reaching import connect
+from coordinator_sdk.reaching import connect, first_of
 from coordinator_sdk.trust import readable_pem
 
 if TYPE_CHECKING:
@@ -143,7 +145,9 @@ async def _request(
     parts = urlsplit(endpoint)
     is_secure = parts.scheme == "https"
     assert parts.hostname is not None
-    with await connect(parts.hostname, parts.port or (443 if is_secure else 80)) as connected:
+    targets = await resolve(parts.hostname, parts.port or (443 if is_secure else 80))
+    attempts = [partial(connect, *target) for target in targets]
+    with await first_of(attempts, socket.socket.close) as connected:
         # The thread gets a descriptor of its own, so that none is closed while it is in use.
         duplicate = connected.dup()
         executor = ThreadPoolExecutor(1, "discovery")

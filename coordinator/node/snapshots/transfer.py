@@ -221,11 +221,17 @@ class SnapshotReceiver:
         self._applied_index = applied_index
         self._offer = offer
         self._current: _PendingSnapshot | None = None
+        self._announced_index = 0
 
     @property
     def is_busy(self) -> bool:
         """Whether a snapshot is being received or installed."""
         return self._current is not None
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether that snapshot is still needed; the log may overtake one whose sender has died."""
+        return self._current is not None and self._announced_index > self._applied_index()
 
     def open(self, member: int, head: bytes) -> _PendingSnapshot:
         """Start receiving a snapshot; return the `SnapshotSink` that the network writes to.
@@ -251,6 +257,7 @@ class SnapshotReceiver:
         previous = self._current
         if previous is not None and previous.is_complete:
             raise StorageError("another snapshot is being installed")
+        self._announced_index = message.snapshot.metadata.index
         self._current = _PendingSnapshot(self, message, previous)
         return self._current
 

@@ -21,6 +21,7 @@ from coordinator.server.etcd.call_metrics import CallMetrics
 from coordinator.server.etcd.errors import StatusError, etcd_error, status_of
 from coordinator.wire.etcd_texts import NO_LEADER
 from coordinator_sdk.errors import CoordinatorError, NoLeader
+from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.kv import DeleteResult, LeaseListResult, RangeResult
 
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ logger = logging.getLogger("coordinator.etcd")
 MAY_BE_LARGE = frozenset(("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn"))
 """Methods whose large requests count against the memory budget for changes until answered."""
 
+MESSAGE_BYTES_MIN = 32
+"""The messages of an untrusted call share one size limit, and each counts as at least this."""
 ITEMS_PER_TURN = 1000
 """Keys or leases of a long response that are encoded in one turn of the event loop."""
 PORTION_BYTES = 128 << 10
@@ -157,6 +160,11 @@ class Served:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "metrics", CallMetrics(self.method))
+
+    @property
+    def sized_as(self) -> type[Any] | None:
+        """The operation whose size limit applies to untrusted callers; None for the lowest."""
+        return Login if self.method.path == "/etcdserverpb.Auth/Authenticate" else None
 
 
 NO_METHOD = Served(Method("", HeaderMessage, HeaderMessage, False, False))

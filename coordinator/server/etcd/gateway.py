@@ -14,13 +14,18 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.http.credentials import CHALLENGE
+from starlette.requests import ClientDisconnect, Request
+
+from coordinator.api.http.bodies import admitted_body, discard_body
+from coordinator.api.http.credentials import CHALLENGE, origin_of
+from coordinator.api.login.caller import Caller
 from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.errors import StatusError
 from coordinator.server.etcd.gateway_call import GatewayCall, http_status
 from coordinator.server.etcd.gateway_sockets import serve_socket
 from coordinator.server.etcd.http2.headers import parse_timeout
 from coordinator.server.etcd.messages import message_json
+from coordinator_sdk.errors import Unauthenticated
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -132,26 +137,32 @@ class Gateway:
             await _respond(send, 404, b"Not Found\n", _TEXT)
         elif scope["method"] != "POST":
             await _respond(send, 405, b"Method Not Allowed\n", _TEXT)
-        elif (body := await _read_body(receive)) is not None:
-            await self._serve(served, scope, body, receive, send)
+        else:
+            await self._serve(served, scope, receive, send)
 
-    async def _serve(
-        self, served: Served, scope: Scope, body: bytes, receive: Receive, send: Send
-    ) -> None:
+    async def _serve(self, served: Served, scope: Scope, receive: Receive, send: Send) -> None:
         call = GatewayCall(self._serving, served)
         headers = dict(scope["headers"])
         token = headers.get(b"grpc-metadata-token") or headers.get(b"authorization") or b""
         timeout_s = None
+        body = b""
+        chunks = Request(scope, receive).stream()
         try:
             timeout_s = _timeout_s(headers.get(b"grpc-timeout"))
             await call.begin(scope, token)
+            body = await admitted_body(call.node, call.caller, served.sized_as, chunks)
             if served.unary is not None:
                 call.ask(message_json.from_json(served.method.request, body, call.limits.txn_ops))
             else:
                 call.open_stream()
                 call.spawn(0, _feed_body(call, body))
+        except ClientDisconnect:
+            call.close()
+            return
         except Exception as error:
-            call.fail(0, error)
+            call.fail(0, (isinstance(error, Unauthenticated) and call.token_error) or error)
+            with contextlib.suppress(ClientDisconnect):
+                await discard_body(call.node, Caller(origin=origin_of(scope)), chunks)
         call.hold_large(len(body))
         await call.run(_until_disconnect(receive), _write_response(call, send), timeout_s)
 
@@ -165,16 +176,6 @@ def _timeout_s(header: bytes | None) -> float | None:
         text = f"invalid grpc-timeout: {header.decode('latin-1')}"
         raise StatusError(Code.INVALID_ARGUMENT, text)
     return timeout_s
-
-
-async def _read_body(receive: Receive) -> bytes | None:
-    """Read the request body; None if the client has disconnected."""
-    parts: list[bytes] = []
-    while (event := await receive())["type"] == "http.request":
-        parts.append(event.get("body", b""))
-        if not event.get("more_body", False):
-            return b"".join(parts)
-    return None
 
 
 async def _feed_body(call: GatewayCall, body: bytes) -> None:

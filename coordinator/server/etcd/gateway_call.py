@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.http.credentials import count_connection, origin_of, tls_of
 from coordinator.api.limits.large_changes import SMALL_BYTES
+from coordinator.api.limits.untrusted import wait_for_turn
 from coordinator.api.login.caller import Caller
 from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.authorization import REFUSED_IN_STREAM, UNAUTHENTICATED_METHODS
@@ -68,6 +69,7 @@ class GatewayCall(Call):
         self.served = served
         self.node = serving.node
         self.limits = serving.limits
+        self.caller = Caller()
         self.token_error = None
         self.pending_request = None
         self.is_closed = False
@@ -135,6 +137,7 @@ class GatewayCall(Call):
                 break
             self.handler.received(message)
             await until_read(self)
+            await wait_for_turn(self.node, self.caller)
             if not number % MESSAGES_PER_TURN:
                 await asyncio.sleep(0)
 

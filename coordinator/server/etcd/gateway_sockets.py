@@ -10,9 +10,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.http.credentials import tls_of
+from coordinator.api.limits.untrusted import admit_size, untrusted_account, wait_for_turn
+from coordinator.server.etcd.calls import MESSAGE_BYTES_MIN
 from coordinator.server.etcd.errors import MORE_MESSAGES, etcd_error
 from coordinator.server.etcd.gateway_call import GatewayCall
 from coordinator.server.etcd.messages import message_json
+from coordinator_sdk.errors import Unauthenticated
 
 if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
@@ -57,9 +60,14 @@ async def serve_socket(
 async def _read_requests(call: GatewayCall, receive: Receive) -> None:
     """Pass requests to the service until the client disconnects, as fast as it reads responses."""
     has_request = False
+    untrusted_bytes = 0
     while (event := await receive())["type"] == "websocket.receive":
         data = event.get("bytes") or (event.get("text") or "").encode()
         try:
+            if untrusted_account(call.node, call.caller):
+                untrusted_bytes += max(len(data), MESSAGE_BYTES_MIN)
+                await admit_size(call.node, call.caller, call.served.sized_as, untrusted_bytes)
+                await wait_for_turn(call.node, call.caller, len(data))
             messages = message_json.messages(call.served.method.request, data, call.limits.txn_ops)
             if call.handler is not None:
                 await call.feed(messages)
@@ -72,6 +80,8 @@ async def _read_requests(call: GatewayCall, receive: Receive) -> None:
                 has_request = True
                 call.ask(message)
                 call.hold_large(len(data))
+        except Unauthenticated as error:
+            call.fail(0, call.token_error or error)
         except Exception as error:
             call.fail(0, error)
 

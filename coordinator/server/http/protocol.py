@@ -10,7 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.http.flow_control import FlowControl
 
+from coordinator.api.http.credentials import origin_of, request_credential
 from coordinator.api.http.errors import raw_error_response
+from coordinator.api.limits.untrusted import untrusted_account
+from coordinator.api.login.caller import Caller
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
 from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS, HttpAdapter, close_gracefully
@@ -32,6 +35,8 @@ __all__ = ["CLOSE_GRACE_SECONDS", "HTTP2_PREFACE", "HttpProtocol", "close_gracef
 
 HTTP2_PREFACE = PREFACE
 """The first bytes of an HTTP/2 connection; no HTTP/1.1 request starts with them."""
+UNTRUSTED_PIPELINE_MAX = 64
+"""Requests of untrusted callers that may wait behind the one that is served."""
 _SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 
 
@@ -69,6 +74,10 @@ class HttpProtocol(HttpAdapter):
         self._slot: ConnectionSlot | None = None
         self._is_lingering = False
         self._body_bytes = 0
+        self._declared_bytes = 0
+        self._account = ""
+        """The untrusted account that pays for the buffers; empty for a trusted caller."""
+        self._unread_bytes = 0
         self._first_bytes: bytes | None = b"" if serving.http2 is not None else None
         """The bytes received while they could still be the HTTP/2 preface; None afterwards."""
 
@@ -98,6 +107,7 @@ class HttpProtocol(HttpAdapter):
     def connection_lost(self, exc: Exception | None) -> None:
         """Free the slot and the memory of a partial request."""
         self._release_body()
+        self._serving.quotas.untrusted_buffers.release(self)
         if self._slot is not None:
             self._slot.leave()
         if self._is_lingering:
@@ -119,6 +129,7 @@ class HttpProtocol(HttpAdapter):
         """Hand the connection and its slot over to the WebSocket."""
         self._clear_deadline()
         self._slot = None
+        self._serving.quotas.untrusted_buffers.release(self)
         self.app_state["path"] = self.url.partition(b"?")[0].decode("latin-1")
         super().handle_websocket_upgrade()
         self.parser = None  # type: ignore[assignment]  # The parser refers to this object.
@@ -157,8 +168,11 @@ class HttpProtocol(HttpAdapter):
     def _check_request(self) -> None:
         """Check size, host and origin before the application gets the request."""
         declared = [value for name, value in self.headers if name == b"content-length"]
-        if declared:
-            self._check_body_size(int(declared[0]))
+        self._declared_bytes = int(declared[0]) if declared else 0
+        self._check_body_size(self._declared_bytes)
+        if len(self.pipeline) >= UNTRUSTED_PIPELINE_MAX and self._account_of_request():
+            message = f"at most {UNTRUSTED_PIPELINE_MAX} requests may be pipelined by this caller"
+            self._stop_parser(Exhausted(message, limit="visitor_pipeline"))
         is_safe = self.parser.get_method() in _SAFE_METHODS
         hosts = [value.decode("latin-1") for name, value in self.headers if name == b"host"]
         origins = [value.decode("latin-1") for name, value in self.headers if name == b"origin"]
@@ -178,12 +192,59 @@ class HttpProtocol(HttpAdapter):
 
     def on_body(self, body: bytes) -> None:
         """Count a part of the body, and refuse a body that is too large."""
+        if not self._body_bytes and len(body) != self._declared_bytes:
+            self._account = self._account_of_request()
         self._body_bytes += len(body)
         self._check_body_size(self._body_bytes)
-        self._serving.partial_requests.hold(self, self._address, self._body_bytes)
+        if self._account:
+            self._charge_buffers()
+        else:
+            self._serving.partial_requests.hold(self, self._address, self._body_bytes)
         if self._is_refused:
             return
         super().on_body(body)
+
+    def _account_of_request(self) -> str:
+        """Return the untrusted account of the request that is being parsed, if it has one."""
+        serving = self._serving
+        if not serving.node.machine.auth.enabled:
+            return ""
+        scope = {**self.scope, "method": "GET"}  # The route checks where a cookie came from.
+        origin = origin_of(scope)
+        try:
+            token = dict(self.headers).get(b"grpc-metadata-token")
+            credential = token or request_credential(scope, serving.origin_check)
+            caller = serving.authenticator.identify(credential, origin, self.app_state["tls"])
+        except CoordinatorError:
+            caller = Caller(origin=origin)
+        return untrusted_account(serving.node, caller)
+
+    def _charge_buffers(self) -> None:
+        size = self._body_bytes + self._unread_bytes
+        self._serving.quotas.untrusted_buffers.hold(self, self._account, size)
+
+    def pause_writing(self) -> None:
+        """Count the response that an untrusted caller has not read."""
+        super().pause_writing()
+        caller = self._slot.caller if self._slot is not None else None
+        caller = caller or Caller(origin=origin_of({"client": self.client}))
+        self._account = untrusted_account(self._serving.node, caller)
+        # The application may have the next response or event ready.
+        self._unread_bytes = 2 * self.transport.get_write_buffer_size()
+        self._charge_buffers()
+
+    def resume_writing(self) -> None:
+        """Stop counting the response, as the client has read it."""
+        super().resume_writing()
+        self._unread_bytes = 0
+        self._charge_buffers()
+
+    def evict(self, error: Exhausted) -> None:
+        """Close, as too much is buffered for untrusted callers."""
+        if self._unread_bytes:
+            self.loop.call_soon(self.transport.abort)
+        else:
+            self._refuse(error)
 
     def give_up(self, error: Exhausted) -> None:
         """Refuse the request, as partial requests use too much memory."""
@@ -207,6 +268,8 @@ class HttpProtocol(HttpAdapter):
         if self._body_bytes:
             self._body_bytes = 0
             self._serving.partial_requests.hold(self, self._address, 0)
+            if self._account:
+                self._charge_buffers()
 
     def _check_body_size(self, size: int) -> None:
         limit = self._limits.text_bytes

@@ -7,6 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
+from coordinator.api.limits.untrusted import untrusted_account
+from coordinator.api.login.caller import Caller
+
 if TYPE_CHECKING:
     from uvicorn.config import Config as UvicornConfig
     from uvicorn.server import ServerState
@@ -29,13 +32,17 @@ class ApplicationSocket(WebSocketsSansIOProtocol):
     ) -> None:
         super().__init__(config, server_state, app_state)
         self.logger = _QUIET
-        self._partial_requests = serving.partial_requests
+        self._serving = serving
+        self._anonymous = Caller(origin="{}:{}".format(*app_state["client"]))
         self._address: str = app_state["client"][0]
         self._slot = app_state["slot"]
         self._unfinished_bytes = 0
+        self._delivered_bytes = 0
+        """An untrusted caller may send little in all, so its complete messages stay counted."""
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Free the slot, and notify the application."""
+        self._delivered_bytes = 0
         self._hold(0)
         self._slot.leave()
         super().connection_lost(exc)
@@ -51,13 +58,21 @@ class ApplicationSocket(WebSocketsSansIOProtocol):
 
     def send_receive_event_to_app(self) -> None:
         """Pass a complete message on as bytes, so that the application can reject invalid text."""
+        self._delivered_bytes += self._unfinished_bytes
         self._hold(0)
         self.curr_msg_data_type = "bytes"
         super().send_receive_event_to_app()
 
     def _hold(self, size: int) -> None:
         self._unfinished_bytes = size
-        self._partial_requests.hold(self, self._address, size)
+        serving = self._serving
+        account = untrusted_account(serving.node, self._slot.caller or self._anonymous)
+        serving.partial_requests.hold(self, self._address, 0 if account else size)
+        serving.quotas.untrusted_buffers.hold(self, account, size + self._delivered_bytes)
+
+    def evict(self, error: Exhausted) -> None:
+        """Close, as too much is buffered for untrusted callers."""
+        self.give_up(error)
 
     def give_up(self, error: Exhausted) -> None:
         """Close, as unfinished messages take too much memory."""

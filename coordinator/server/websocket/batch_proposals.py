@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.dispatch import applied
-from coordinator.api.login.visitors import is_visitor
+from coordinator.api.limits.untrusted import is_kept_from_log
 from coordinator.replica.effects import VALID_MS, Proposal
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def propose_batch(
     client = caller.client
     actor = caller.actor
     first_id = max(connection.first_id, 1)
-    if actor and is_visitor(node, caller):
+    if actor and is_kept_from_log(node, caller):
         return None
     if not client or (not actor and node.machine.auth.enabled) or not node.open_batch():
         return None

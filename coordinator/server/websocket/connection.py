@@ -25,8 +25,15 @@ from websockets.protocol import OPEN
 from websockets.speedups import apply_mask  # type: ignore[import-not-found,unused-ignore]
 
 from coordinator.api.connection import Connection
+from coordinator.api.error_wording import for_client
 from coordinator.api.limits.large_changes import SMALL_BYTES
 from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.limits.untrusted import (
+    ANY_REQUEST_BYTES,
+    VISITOR_POSITIONS,
+    too_large,
+    untrusted_account,
+)
 from coordinator.api.login.authentication import final_error
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
@@ -48,6 +55,7 @@ from coordinator.server.websocket.large_changes import ConnectionLargeChanges
 from coordinator.server.websocket.named import NamedCodec
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
 from coordinator.server.websocket.pieces import WHOLE_BYTES, split
+from coordinator.server.websocket.screening import Screening
 from coordinator.server.websocket.slow_links import RECEIPT_SECONDS, TEXT_PARTS, text_parts
 from coordinator_sdk.errors import (
     CoordinatorError,
@@ -59,6 +67,7 @@ from coordinator_sdk.errors import (
 from coordinator_sdk.protocol.cluster import Hello, HelloResult
 from coordinator_sdk.protocol.codec import CODECS, JSON, Request
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
+from coordinator_sdk.protocol.topics import TopicSubscribe
 
 if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot
@@ -68,12 +77,24 @@ WRITE_HIGH_BYTES = 262_144
 """A client with this many unsent bytes counts as slow."""
 DECODED_PER_TURN = 64
 """Once this many requests have been decoded, further messages wait for a later turn."""
+DECODED_FACTOR = 8
+"""About how much more memory a request takes once it is decoded."""
+FRAGMENT_SECONDS = 0.00002
+"""About how long the core takes for a fragment."""
+PACED_READ_BYTES = 32_768
+"""After a larger read from an untrusted caller, the next one waits for that caller's turn."""
+READ_BYTE_SECONDS = 4e-9
+"""About how long it takes to read, copy and unmask a byte."""
 _CLOSE = 0x88  # FIN, and the opcode.
 _PING = b"\x89\x00"  # A whole frame.
 _PONG = 0x8A  # The first byte of a frame.
 _CONTROL = 0x08  # Set in the opcodes of control frames.
 _frame_start = struct.Struct(">BBH").unpack_from
 """Opcode and length, and the two bytes after them, which may hold a longer length."""
+
+
+def _has_too_many_positions(body: Struct) -> bool:
+    return isinstance(body, TopicSubscribe) and len(body.after) > VISITOR_POSITIONS
 
 
 class WebSocketConnection(asyncio.Protocol, Connection):
@@ -86,18 +107,20 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     Attributes:
         named: Its codec if it uses the named subprotocol; None otherwise.
+        screening: The message of an untrusted caller that is being served; None without one.
     """
 
     # Without slots, CPython is slow to access an object that has 30 or more attributes.
     __slots__ = (
         "_accounts", "_address", "_awaits_greeting", "_backlog", "_buffer", "_control_frames",
         "_core", "_decode", "_decoded", "_deferred", "_first_byte", "_fragments",
-        "_has_partial_message", "_has_undecoded", "_is_closing", "_is_greeted", "_is_held",
-        "_is_open", "_is_paused", "_items", "_large", "_loop", "_message_max", "_pieces", "_plain",
-        "_queued_bytes", "_receipt_at", "_sent_members_version", "_serving", "_silence_s",
-        "_stalled_bytes", "_stalled_s", "_table", "_timer", "_waits_for_share", "_waits_to_decode",
-        "_was_idle", "caller", "greeting", "in_flight", "is_full", "named", "parts", "quota_use",
-        "slot", "tls", "transport",
+        "_has_partial_message", "_has_undecoded", "_is_charged", "_is_closing", "_is_greeted",
+        "_is_held", "_is_open", "_is_paused", "_items", "_large", "_loop", "_message_max",
+        "_pieces", "_plain", "_queued_bytes", "_receipt_at", "_screened_bytes",
+        "_sent_members_version", "_serving", "_silence_s", "_stalled_bytes", "_stalled_s", "_table",
+        "_timer", "_waits_for_share", "_waits_to_decode", "_waits_to_read", "_was_idle",
+        "_was_trusted", "caller", "greeting", "in_flight", "is_full", "named", "parts", "quota_use",
+        "screening", "slot", "tls", "transport",
     )  # fmt: skip
 
     transport: asyncio.Transport
@@ -134,7 +157,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """The membership version last sent to the client; -1 forces a frame."""
         self._timer: asyncio.TimerHandle | None = None
         self._backlog = Backlog()
-        self._waits_for_share = self._waits_to_decode = False
+        self._waits_for_share = self._waits_to_decode = self._waits_to_read = False
         self._was_idle = True
         """Whether no message was sent since the last tick."""
         self._has_undecoded = False
@@ -146,6 +169,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._is_paused = self._has_partial_message = self._is_held = False
         self._deferred: deque[Callable[[], None]] = deque()
         self._items: list[bytes] = []
+        self.screening: Screening | None = None
+        self._was_trusted = False
+        self._is_charged = False
+        """Whether its buffers were last counted as those of an untrusted caller."""
+        self._screened_bytes = 0
+        """The size of the large request of an untrusted caller that may still be in flight."""
 
     # ------------------------------------------------------------- opening and closing
 
@@ -202,6 +231,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._core.send_close(code, reason[:120])
         self._send_core()
         self._backlog.clear()
+        self._drop_screening()
         self.end()
         if not self.transport.is_closing():
             self._set_paused(False)
@@ -369,9 +399,68 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self._receipt_at = self._loop.time() + RECEIPT_SECONDS
                 self.node.soon(self.announce)  # The client's pings wait behind this message.
             self._has_partial_message = held > 0
-            self._serving.partial_requests.hold(self, self._address, held)
-        if self._has_undecoded or had_undecoded:
+            self._charge_buffers()
+            self._serving.partial_requests.hold(
+                self, self._address, 0 if self._is_charged else held
+            )
+        elif self._is_charged:
+            self._charge_buffers()
+        if self._is_charged and len(data) > PACED_READ_BYTES and not self._waits_to_read:
+            self._read_on_in_turn(len(data))
+        if self._has_undecoded or had_undecoded or self.screening is not None:
             self._regulate_reading()
+
+    def _read_on_in_turn(self, size: int) -> None:
+        """Pause reading, or one turn of the loop could read megabytes from every connection."""
+        turns = self.node.untrusted_turns
+
+        def resume() -> None:
+            turns.charge(size * READ_BYTE_SECONDS)
+            self._waits_to_read = False
+            self._regulate_reading()
+
+        self._waits_to_read = True
+        self._regulate_reading()
+        self._loop.call_soon(turns.run, untrusted_account(self.node, self.caller), resume)
+
+    def _charge_buffers(self) -> None:
+        """Count all that is buffered against the limits of untrusted callers, if this is one."""
+        if self._is_closing or self.is_closed:
+            return
+        # A service whose token has just expired keeps the output that it was allowed to ask for.
+        account = untrusted_account(self.node, self.caller)
+        is_renewing = self._was_trusted and not self.caller.actor
+        self._is_charged = bool(account)
+        size = 0
+        if account:
+            size = len(self._buffer) + sum(map(len, self._fragments or ()))
+            size += 0 if self.screening is None else len(self.screening.payload)
+        if account and not is_renewing:
+            if self.in_flight <= 0:
+                self._screened_bytes = 0
+            size += self._screened_bytes * DECODED_FACTOR
+            size += (max(self.in_flight, 0) + self._backlog.count) * ANY_REQUEST_BYTES
+            size += self._queued_bytes + sum(map(len, self.parts.waiting))
+            size += self.transport.get_write_buffer_size()
+        self._serving.quotas.untrusted_buffers.hold(self, account, size)
+
+    def evict(self, error: Exhausted) -> None:
+        """Close, as too much is buffered for untrusted callers."""
+        self._is_closing = True
+        self._items.clear()
+        self._drop_screening()
+        self._loop.call_soon(self._close_evicted, error)
+
+    def _close_evicted(self, error: Exhausted) -> None:
+        self.parts.waiting.clear()
+        if self.is_closed or self.transport.is_closing() or self.transport.get_write_buffer_size():
+            self.transport.abort()  # A notice would only wait behind the unread data.
+            return
+        self._is_closing = self._is_charged = False
+        self._backlog.clear()
+        self._deferred.clear()
+        self._set_paused(False)
+        self.give_up(error)
 
     def give_up(self, error: Exhausted) -> None:
         """Close, as partial requests use too much memory."""
@@ -393,6 +482,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._buffer.clear()
         self._fragments = None
         self._serving.partial_requests.hold(self, self._address, 0)
+        self._serving.quotas.untrusted_buffers.release(self)
+        self._drop_screening()
 
     def _take_frames(self, data: bytes | bytearray) -> int:
         """Process all complete frames; return the number of bytes consumed."""
@@ -415,7 +506,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             stop = body + length
             if stop > end:
                 break
-            is_turn_over = self._decoded >= DECODED_PER_TURN or self._pieces
+            is_turn_over = self._decoded >= DECODED_PER_TURN or self._pieces or self.screening
             if is_turn_over or (first_byte == _CLOSE and self._backlog.count):
                 self._has_undecoded = True
                 return at
@@ -464,13 +555,55 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._fragments.append(bytes(frame.data))
         if frame.fin:
             payload = b"".join(self._fragments)
+            if self._is_charged:
+                self.node.untrusted_turns.charge(len(self._fragments) * FRAGMENT_SECONDS)
             self._fragments = None
             self._message(payload)
         elif len(self._fragments) >= self.limits.fragments:
             self._fail_core(CloseCode.POLICY_VIOLATION, "too many fragments")
 
     def _message(self, payload: bytes | bytearray) -> None:
+        """Serve one message; that of an untrusted caller is screened first."""
+        if untrusted_account(self.node, self.caller):
+            self._is_charged = True
+            self.screening = Screening(self, payload, self._serving.params.kinds)
+            self.screening.advance()
+        else:
+            self.serve_trusted(payload)
+
+    def has_fewer_pending(self, most: int) -> bool:
+        """Return whether so few requests are unanswered that another one may be screened."""
+        if self._backlog.count or self.is_full:
+            return False
+        # The new token of a service must not wait for requests that it sent with the old one.
+        return self.in_flight < most or (self._was_trusted and self._is_greeted)
+
+    def serve_screened(self, payload: bytes | bytearray) -> None:
+        """Serve a message that its untrusted caller may send."""
+        self._screened_bytes = max(self._screened_bytes, len(payload))
+        self._serve_message(payload, is_screened=True)
+
+    def refuse_request(self, id: int, error: CoordinatorError) -> None:
+        """Answer a request that has not started, without ending an open stream with its id."""
+        self.node.traffic.count_failure(error)
+        self.put(self.codec.encode_failure(id, for_client(error)))
+
+    def end_screening(self) -> None:
+        """Continue with the next message."""
+        self._drop_screening()
+        if self._pieces:
+            self._has_undecoded = True
+        self._charge_buffers()
+        self._regulate_reading()
+
+    def _drop_screening(self) -> None:
+        if self.screening is not None:
+            self.screening.discard()
+            self.screening = None
+
+    def serve_trusted(self, payload: bytes | bytearray) -> None:
         """Serve one message or, if it has very many requests, its first piece."""
+        self._was_trusted = True
         if len(payload) > WHOLE_BYTES:
             pieces = split(payload, is_binary=self.codec.binary, is_named=self.named is not None)
             if pieces:
@@ -478,7 +611,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 payload = self._pieces.pop()
         self._serve_message(payload)
 
-    def _serve_message(self, payload: bytes | bytearray) -> None:
+    def _serve_message(self, payload: bytes | bytearray, *, is_screened: bool = False) -> None:
         """Decode a batch of requests, and start them or add them to the backlog."""
         try:
             data: Any = payload if self.codec.binary else payload.decode()
@@ -492,6 +625,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             return
         self._decoded += len(requests) + len(failures) or 1
         self._accounts.count(self.caller.origin, len(requests))
+        if is_screened and requests and _has_too_many_positions(requests[0].body):
+            refusal = too_large("a visitor's request", VISITOR_POSITIONS, "positions")
+            self.refuse_request(requests.pop().id, refusal)
         self._serving.dispatcher.check_sizes(len(payload), requests, failures)
         for id, failed in failures:
             self.in_flight += 1
@@ -504,7 +640,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             and not self._backlog.count
             and not self.is_full
             and self.in_flight + count <= self.limits.in_flight
-            and self._may_start_at_once(count)
+            and (self._may_start_at_once(count) or (is_screened and count == 1))
         ):
             self._start(requests, floor, sent_ms)
         else:
@@ -576,6 +712,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             else:
                 self._waits_for_share = True
                 self.node.shares.wait(self._take_share)
+        if self.screening is not None:
+            self.screening.advance()
         self._regulate_reading()
 
     def _room(self) -> int:
@@ -602,9 +740,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._is_closing or self.is_closed:
             return
         backlog = self._backlog
-        is_blocked = self.is_full or self._is_held or backlog.is_full
+        is_blocked = self.is_full or self._is_held or backlog.is_full or self.screening is not None
         is_blocked = is_blocked or (backlog.count > 0 and not self._is_greeted)
-        self._set_paused(is_blocked or self._has_undecoded)
+        self._set_paused(is_blocked or self._has_undecoded or self._waits_to_read)
         if self._has_undecoded and not (is_blocked or self._waits_to_decode):
             closes_next = self._buffer[:1] == bytes((_CLOSE,))
             if not (closes_next and backlog.count):  # What was sent before a close still starts.
@@ -723,6 +861,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._is_closing or self.is_closed:
             return
         if (len(item) > LARGE_BYTES or self.parts.waiting) and self.parts.take(self, item):
+            if self._is_charged:
+                self._charge_buffers()
             return
         items = self._items
         if not items:
@@ -731,6 +871,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._queued_bytes += len(item)
         if self._queued_bytes > self.limits.output_bytes and len(items) > 1:
             self.cut_off()
+        elif self._is_charged and self._queued_bytes > SMALL_BYTES:
+            self._charge_buffers()
 
     def announce(self) -> None:
         """Send a frame now, even an empty one, so that its header updates the member's status."""
@@ -747,7 +889,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._queued_bytes = 0
             self._sent_members_version = members
             self._write_items(items)
-        if self._deferred or self._backlog.count:
+        if self._is_charged:
+            self._charge_buffers()
+        if self._deferred or self._backlog.count or self.screening is not None:
             self._resume()
 
     def _write_items(self, items: list[bytes]) -> None:
@@ -790,6 +934,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def resume_writing(self) -> None:
         """Resume reading and the streams, as the client has caught up."""
         self.is_full = False
+        if self._is_charged:
+            self._charge_buffers()
         self._resume()
         if self.node.hub.is_lagging:
             self.node.catch_up()

@@ -5,16 +5,18 @@ member answers without registering: the client can then read, and is registered 
 connection.
 
 A visitor changes nothing, so it gets a client id that is not registered. If it is given more
-permissions later, it is treated like any client that the cluster has forgotten.
+permissions later, it is treated like any client that the cluster has forgotten. A caller without a
+login is refused without a log entry.
 
 A greeting with the feature ``standby`` registers nothing. The connection stays idle until an
-ordinary greeting promotes it.
+ordinary greeting promotes it. With ``silent_members``, it receives the leader's reports until then.
 """
 
 from __future__ import annotations
 
 import asyncio
 import secrets
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from websockets.frames import CloseCode
@@ -23,9 +25,9 @@ from coordinator import __version__
 from coordinator.api.dispatch import refusal
 from coordinator.api.field_rules import invalid
 from coordinator.api.grants import NewGrants
+from coordinator.api.limits.untrusted import is_kept_from_log
 from coordinator.api.login.authentication import address_of
 from coordinator.api.login.authorization import authorize
-from coordinator.api.login.visitors import is_visitor
 from coordinator.server.websocket.slow_links import TEXT_PARTS
 from coordinator.state.machine.commands import was_registered
 from coordinator_sdk.errors import (
@@ -44,10 +46,13 @@ from coordinator_sdk.protocol.cluster import (
     GRANTS,
     PARTS,
     PROTOCOL_VERSION,
+    SILENT_MEMBERS,
+    STALL_DETECTION,
     STANDBY,
     ClientRegister,
     Hello,
     HelloResult,
+    SilentMembers,
 )
 from coordinator_sdk.protocol.latches import EXPIRING_LATCHES
 from coordinator_sdk.protocol.locks import SHARED_LOCKS
@@ -71,6 +76,7 @@ FEATURES = [
     *(ONE_INSTANCE, PROBING, PROGRESS, RESUMING, SELECTING, SHARED_LOCKS),
     EXPIRING_LATCHES,
     PROBE_OPTIONS,
+    STALL_DETECTION,
     *CLIENT_FEATURES,
 ]
 """The features that this member announces to clients."""
@@ -85,7 +91,7 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
             raise InvalidRequest("the first request must be `hello`", field="operation")
         if STANDBY in request.body.features:
             _check(connection, request.body)
-            _stand_by(connection, request.id)
+            _stand_by(connection, request.id, request.body)
             return
         if connection.slot.is_standby and not _promote(connection, request.id):
             return
@@ -112,16 +118,29 @@ def check_standby(connection: WebSocketConnection) -> None:
     authorize(connection.node, connection.caller, AuthStatus())
 
 
-def _stand_by(connection: WebSocketConnection, id: int) -> None:
+def _stand_by(connection: WebSocketConnection, id: int, hello: Hello) -> None:
     node = connection.node
     check_standby(connection)
-    if not node.cluster.reaches_leader():  # The client may move here right after the answer.
+    if not node.serving.is_serving:  # The client may move here right after the answer.
         raise NoLeader("the member has no leader")
     connection.slot.stand_by(connection.caller)
     result = HelloResult(
         PROTOCOL_VERSION, 0, False, node.cluster_id, node.member_id, node.name, features=[STANDBY]
     )
+    _stop_reports(connection)
+    if SILENT_MEMBERS in hello.features and not connection.is_closed:
+        result.features.append(SILENT_MEMBERS)
+        node.cluster.silence_reports.listeners[connection] = partial(_report, connection, id)
     connection.answer(id, node.revision, result)
+
+
+def _report(connection: WebSocketConnection, id: int, silent: list[int]) -> None:
+    codec = connection.codec
+    connection.put(codec.encode_stream([id], codec.encode_value(SilentMembers(silent))))
+
+
+def _stop_reports(connection: WebSocketConnection) -> None:
+    connection.node.cluster.silence_reports.listeners.pop(connection, None)
 
 
 def _promote(connection: WebSocketConnection, id: int) -> bool:
@@ -129,6 +148,7 @@ def _promote(connection: WebSocketConnection, id: int) -> bool:
     standby = connection.slot
     caller = connection.caller
     standby.leave()
+    _stop_reports(connection)
     try:
         slot = standby.pool.admit(address_of(caller.origin), connection.transport)
         if slot is None:
@@ -150,6 +170,7 @@ def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> N
     It was on purpose if the client closed first, with a normal close code and no request pending. A
     browser that fails over to another member sends no such code.
     """
+    _stop_reports(connection)
     close = core.close_rcvd if core.close_rcvd_then_sent else None
     is_goodbye = close is not None and close.code in _GOODBYES and not connection.in_flight
     connection.node.connected_clients.disconnected(connection, is_goodbye=is_goodbye)
@@ -208,18 +229,18 @@ class Greeting:
     def register(self) -> None:
         """Register the client through the log, which gives a new client its id."""
         connection = self._connection
-        if is_visitor(connection.node, connection.caller):
-            connection.node.read(self._admit_visitor)
+        if is_kept_from_log(connection.node, connection.caller):
+            connection.node.read(self._decide_locally)
         else:
             self._propose()
         self._schedule_leader_check()
 
-    def _admit_visitor(self, error: CoordinatorError | None) -> None:
-        """Answer without registration, if the caller is still a visitor after catching up."""
+    def _decide_locally(self, error: CoordinatorError | None) -> None:
+        """Admit a visitor or refuse an unknown caller, unless catching up has made it trusted."""
         connection = self._connection
         if connection.is_closed:
             return
-        if error is None and not is_visitor(connection.node, connection.caller):
+        if error is None and not is_kept_from_log(connection.node, connection.caller):
             self._propose()
             return
         if self.is_answered:
@@ -260,7 +281,7 @@ class Greeting:
         """Answer without registration if no leader can be reached, so that the client may read."""
         if self.is_answered or self._connection.is_closed:
             return
-        if self._connection.node.cluster.reaches_leader():
+        if self._connection.node.serving.is_serving:
             self._schedule_leader_check()
         else:
             self.is_early = True
@@ -340,6 +361,6 @@ class Greeting:
             leaderless_ms=leaderless_ms,
             reached=reached,
         )
-        if not is_visitor(node, self._connection.caller):
+        if not is_kept_from_log(node, self._connection.caller):
             node.connected_clients.connected(self._connection, client)
         self._connection.greeted(self._id, revision, result)

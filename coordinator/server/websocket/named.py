@@ -33,6 +33,8 @@ SAFE_INTEGER_MAX: Final = (1 << 53) - 1
 """The largest integer that JavaScript represents exactly; larger ones are sent as strings."""
 ENVELOPE: Final = ("id", "op", "params", "floor", "sent_ms")
 """The fields of a request."""
+HINTS_MAX: Final = 8
+"""Searching for a similar operation is slow, so only the first failures of a message get a hint."""
 
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 _decode = msgspec.json.Decoder().decode
@@ -171,7 +173,7 @@ class NamedCodec:
                     _check_text(each)
                 floor = _integer(each, "floor")
                 sent_ms = _integer(each, "sent_ms")
-                requests.append(Request(id, self._body(each)))
+                requests.append(Request(id, self._body(each, len(failures) < HINTS_MAX)))
             except CoordinatorError as error:
                 failures.append((id, error))
                 continue
@@ -181,7 +183,7 @@ class NamedCodec:
                 times.append(sent_ms)
         return self._floor(floors, requests), requests, failures, min(times, default=0)
 
-    def _body(self, request: dict[str, Any]) -> Struct:
+    def _body(self, request: dict[str, Any], may_guess: bool) -> Struct:
         for field in request:
             if field not in ENVELOPE:
                 rule = (
@@ -197,7 +199,8 @@ class NamedCodec:
         if kind is None:
             name = name[:80]
             similar = [each for each in self._params.kinds if each.endswith(f".{name}")]
-            similar = similar or get_close_matches(name, self._params.kinds, 1, 0.8)
+            if may_guess and not similar:
+                similar = get_close_matches(name, self._params.kinds, 1, 0.8)
             hint = f"; did you mean {' or '.join(map(repr, similar))}?" if similar else ""
             raise UnknownOperation(f"unknown operation {name!r}{hint}", operation=name)
         if not isinstance(params, dict | None):

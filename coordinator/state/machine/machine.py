@@ -243,8 +243,10 @@ class Machine:
             return True
         if not self.is_full:
             return False
+        counts_groups = self.format >= features.ROOM_BESIDE_GROUPS
+        progress_bytes = self.usage.progress_bytes if counts_groups else 0
         return self.format < features.ROOM_BESIDE_MESSAGES or not growth.has_room_beside_messages(
-            self.quota_bytes, self.keyspace.live_bytes, self.usage.message_bytes
+            self.quota_bytes, self.keyspace.live_bytes, self.usage.message_bytes, progress_bytes
         )
 
     def begin(self, index: int, term: int, conf_state: ConfState) -> None:

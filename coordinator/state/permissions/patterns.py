@@ -26,6 +26,10 @@ class PatternIndex(Generic[ValueT]):
         # Its length stays: there are few lengths, and an unused one only costs a lookup.
         del self._values[pattern]
 
+    def patterns(self) -> list[str]:
+        """Return all patterns."""
+        return list(self._values)
+
     def setdefault(self, pattern: str, default: ValueT) -> ValueT:
         """Return the value of a pattern; a new pattern gets ``default``."""
         if pattern.endswith("*"):

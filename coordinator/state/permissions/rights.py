@@ -214,6 +214,10 @@ class Rights:
         """Return whether an action is allowed on at least some names in any namespace."""
         return self.is_root or action in self._domains or _wildcard_of(action) in self._domains
 
+    def patterns(self, action: str, namespace: str) -> list[str]:
+        """Return the patterns of the names on which permissions allow an action."""
+        return [each for names in self._names_for(action, namespace) for each in names.patterns()]
+
     def _names_for(self, action: str, namespace: str) -> list[PatternIndex[None]]:
         found: list[PatternIndex[None]] = []
         for granted in (action, _wildcard_of(action)):

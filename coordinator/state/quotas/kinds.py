@@ -94,6 +94,7 @@ class Accounting:
         exempt: Its commands that change only exempt records, so that nothing needs to be counted.
         message_titles: The titles of the records that publishing creates. They cannot take the room
             that `coordinator.state.growth.has_room_beside_messages` leaves to other writes.
+        progress_titles: The titles whose pure overhead records track the consumption of messages.
         settings: Its commands that no quota refuses unless they add counted bytes, such as a change
             of retention. The overhead that they add to an object must be bounded.
     """
@@ -102,4 +103,5 @@ class Accounting:
     essential: Collection[type[Any]] = ()
     exempt: Collection[type[Any]] = ()
     message_titles: Collection[str] = ()
+    progress_titles: Collection[str] = ()
     settings: Collection[type[Any]] = ()

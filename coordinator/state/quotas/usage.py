@@ -42,6 +42,7 @@ class UsageTable:
         has_quotas: Whether any namespace or prefix has a quota.
         message_titles: The titles of the records that publishing creates.
         message_bytes: Their size in all namespaces, with their overhead.
+        progress_bytes: The size of the records that track the consumption of messages.
     """
 
     def __init__(self, keyspace: Keyspace, domains: Mapping[str, Accounting]) -> None:
@@ -50,6 +51,10 @@ class UsageTable:
         self.prefixes: dict[str, Account] = {}
         self.message_titles = {title for each in domains.values() for title in each.message_titles}
         self.message_bytes = 0
+        self._progress_titles = {
+            title for each in domains.values() for title in each.progress_titles
+        }
+        self.progress_bytes = 0
         self._record_owners = RecordOwners(domains)
         self._arrange(KeyOwners({}))
 
@@ -197,6 +202,8 @@ class UsageTable:
                 account.of_kind(kind.title).add(amount)
                 if kind.title in self.message_titles:
                     self.message_bytes += amount.bytes + amount.overhead_bytes
+                elif kind.title in self._progress_titles and not kind.is_counted:
+                    self.progress_bytes += amount.overhead_bytes
         for owner in ledger.amounts:
             self._forget_if_unused(owner.namespace)
 

@@ -6,7 +6,7 @@ A topic is idle if its last message is no newer than the revision recorded that 
 
 Each tick starts a pass over the rule's topics, unless one is running. The pass has its own timer,
 so that a long pass does not delay the ticks. It also forgets the topics that were deleted an idle
-time ago. Until then, their records tell returning subscribers what they have missed.
+time ago.
 
 Subscribers do not keep a topic, but its own maximum age does. SDKs before 0.8 send an age of 24
 hours in place of ``None``, so that age counts as the topic's own only if it was set while a rule
@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
-from coordinator.domains.topics import deletion, model, retention
+from coordinator.domains.topics import deletion, message_ids, model, retention
 from coordinator.domains.topics.consumers import backlog, deleted_topics
 from coordinator.domains.topics.consumers.holding import HoldingGroup, holding_groups
 from coordinator.domains.topics.planned import records as planned
 from coordinator.domains.topics.retention_rules import records
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 
 if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
@@ -133,7 +133,7 @@ def _visit_slice(
             continue
         if not record.is_deleted:
             last = model.last_message(txn, namespace, topic, record.first_sequence)
-            if (last or stored).mod_revision <= cutoff:
+            if (last or stored).mod_revision <= cutoff and not _has_ids(txn, namespace, topic):
                 holders = holding_groups(txn, namespace, topic)
                 visits += len(holders)
                 if not (_has_planned(txn, namespace, topic) or _is_held(holders, last, is_indexed)):
@@ -146,6 +146,10 @@ def _visit_slice(
         if visits + txn.writes >= WORK_MAX:
             return topic
     return model.topic_of(scanned[-1].key) if len(scanned) == SCANNED_MAX else None
+
+
+def _has_ids(txn: DomainTxn, namespace: str, topic: str) -> bool:
+    return txn.format >= features.IDS_KEEP_TOPICS and message_ids.has_any(txn, namespace, topic)
 
 
 def _has_planned(txn: DomainTxn, namespace: str, topic: str) -> bool:

@@ -163,7 +163,7 @@ class Exchange:
         unreached = set(self._node.machine.members) - {self._own, *self.present()}
         if not unreached:
             return False
-        if self._cluster.leader_watch.leaderless_ms or not self._cluster.reaches_leader():
+        if not self._cluster.leader_watch.is_serving:
             return True  # To a member that is cut off, the others may all look stopped.
         return not all(map(self._relay.is_stopped, unreached))
 

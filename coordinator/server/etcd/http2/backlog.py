@@ -33,6 +33,11 @@ class FrameBacklog:
         self._bytes = 0
 
     @property
+    def size(self) -> int:
+        """The bytes that the waiting frames count as."""
+        return self._bytes
+
+    @property
     def is_full(self) -> bool:
         """Whether so many bytes wait that no more should be read."""
         return self._bytes >= READ_AHEAD_BYTES

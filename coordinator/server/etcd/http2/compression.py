@@ -37,6 +37,18 @@ def decompress(payload: bytes, bytes_max: int) -> bytes:
     return message
 
 
+def decompressed_size(payload: bytes, bytes_max: int) -> int:
+    """Return the size of a gzip message, but stop counting just above ``bytes_max``.
+
+    Raises:
+        StatusError: The message is corrupt.
+    """
+    try:
+        return len(zlib.decompressobj(16 + zlib.MAX_WBITS).decompress(payload, bytes_max + 1))
+    except zlib.error as error:
+        raise _damaged(str(error)) from None
+
+
 def _damaged(reason: str) -> StatusError:
     text = f"grpc: failed to decompress the received message: {reason}"
     return StatusError(Code.INTERNAL, text)

@@ -14,8 +14,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from coordinator.api.limits.untrusted import untrusted_account
+from coordinator.api.login.caller import Caller
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.frames import ConnectionBroken, H2Error, StreamBroken
 from coordinator.net.grpc.hpack_decoder import TABLE_BYTES_MAX
@@ -52,6 +55,8 @@ AHEAD_BYTES: Final = 256 << 10
 
 This is far less than a client may leave unread; more follows as it reads."""
 _PING = b"coordctr"
+CALL_BYTES = 2048
+"""About how much memory an open call takes, without its credential and messages."""
 
 
 class Http2Stream(Protocol):
@@ -108,6 +113,7 @@ class Http2Connection(asyncio.Protocol):
         queued_bytes: Response bytes that wait for a window, or for the client to read.
         ahead_bytes: Response bytes that will be sent at the end of this turn.
         owes_table_size: Whether the next header block must announce an HPACK table size of zero.
+        is_trusted: Whether a trusted user has made a call on it.
     """
 
     transport: asyncio.Transport
@@ -156,6 +162,9 @@ class Http2Connection(asyncio.Protocol):
         self._host = client[0]
         self._slot = slot
         self.address = f"{client[0]}:{client[1]}"
+        self.is_trusted = False
+        self._caller = Caller(origin=self.address)
+        self._call_bytes = CALL_BYTES
         self._loop = asyncio.get_running_loop()
         self._reader = RequestHeadDecoder(self.limits.header_bytes)
         self._unparsed = b""
@@ -312,6 +321,19 @@ class Http2Connection(asyncio.Protocol):
             self._replenish()
             self.flush()
 
+    def note_caller(self, caller: Caller, credential_bytes: int) -> None:
+        """Record who makes a call on a connection that is not trusted yet."""
+        self._caller = caller
+        self._call_bytes = max(self._call_bytes, CALL_BYTES + credential_bytes)
+        self.is_trusted = not untrusted_account(self.node, caller)
+
+    def _account(self) -> str:
+        return "" if self.is_trusted else untrusted_account(self.node, self._caller)
+
+    def evict(self, error: Exhausted) -> None:
+        """Close, as too much is buffered for untrusted callers."""
+        self._loop.call_soon(self.give_up, error)
+
     def hold_partial(self, size: int) -> bool:
         """Count the bytes of a stream's partial message; return whether all fit into the limit."""
         self.held_bytes += size
@@ -324,6 +346,14 @@ class Http2Connection(asyncio.Protocol):
     def count_held(self) -> None:
         """Report the bytes buffered for partial frames, header blocks and messages."""
         held = self.held_bytes + len(self._unparsed) + (self._block_bytes if self._block else 0)
+        buffers = self._serving.quotas.untrusted_buffers
+        if not self._is_closed and (account := self._account()):
+            held += (len(self._streams) + self._orphaned_calls) * self._call_bytes
+            held += self._backlog.size + self.queued_bytes + self.transport.get_write_buffer_size()
+            buffers.hold(self, account, held)
+            held = 0
+        elif buffers.total:
+            buffers.release(self)
         if held or self._has_partial_request:
             self._has_partial_request = held > 0
             self._serving.partial_requests.hold(self, self._host, held)
@@ -357,6 +387,9 @@ class Http2Connection(asyncio.Protocol):
         at, end, waiting = 0, len(data), self._backlog.streams
         allowed = 0 if waiting else FRAMES_PER_CALL * self.node.shares.allowance(len(self._streams))
         overtaking = SHARE
+        was_waiting = bool(waiting)
+        if self._account():
+            allowed = overtaking = 0
         while end - at >= 9:
             length_and_kind, flags, stream = frames.read_header(data, at)
             length = length_and_kind >> 8
@@ -376,15 +409,22 @@ class Http2Connection(asyncio.Protocol):
                 overtaking -= 1
                 self._data(flags, stream, data[body:stop])
             else:
-                if not waiting:
-                    self.node.shares.wait(self._take_share)
                 frame = kind, flags, stream, data[body:stop]
                 self._backlog.add(frame, is_renewal=self._is_renewal(kind, stream))
             if self._is_closed:
                 return end
         if waiting:
+            if not was_waiting:
+                self._wait_for_share()
             self._regulate_reading()
         return at
+
+    def _wait_for_share(self) -> None:
+        if account := self._account():
+            work = partial(self._take_share, FRAMES_PER_CALL)
+            self._loop.call_soon(self.node.untrusted_turns.run, account, work)
+        else:
+            self.node.shares.wait(self._take_share)
 
     def _frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         if self._block is not None and kind != frames.CONTINUATION:
@@ -400,11 +440,11 @@ class Http2Connection(asyncio.Protocol):
         open_stream = self._streams.get(stream)
         return kind == frames.DATA and open_stream is not None and open_stream.is_renewing
 
-    def _take_share(self) -> None:
+    def _take_share(self, count: int = FRAMES_PER_CALL * SHARE) -> None:
         """Handle the next waiting frames, as it is this connection's turn."""
         backlog = self._backlog
         try:
-            for _ in range(FRAMES_PER_CALL * SHARE):
+            for _ in range(count):
                 if backlog.has_renewals:  # Renewals may pass the rest of a header block.
                     self._data(*backlog.take()[1:])
                 elif backlog.streams:
@@ -417,7 +457,7 @@ class Http2Connection(asyncio.Protocol):
         if self._is_closed:
             return
         if backlog.streams:
-            self.node.shares.wait(self._take_share)
+            self._wait_for_share()
         self.count_held()
         self._replenish()
         self._regulate_reading()

@@ -13,6 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 from google.protobuf.message import DecodeError
 
 from coordinator.api.limits.large_changes import SMALL_BYTES
+from coordinator.api.limits.untrusted import (
+    ANY_REQUEST_BYTES,
+    LOGIN_BYTES,
+    admit_size,
+    size_refusal,
+    untrusted_account,
+)
 from coordinator.api.login.caller import Caller
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.codes import Code
@@ -20,6 +27,7 @@ from coordinator.net.grpc.frames import STREAM_WINDOW, H2Error
 from coordinator.server.etcd.authorization import REFUSED_IN_STREAM, UNAUTHENTICATED_METHODS
 from coordinator.server.etcd.calls import (
     MAY_BE_LARGE,
+    MESSAGE_BYTES_MIN,
     Call,
     CallHandler,
     OpenHandler,
@@ -34,7 +42,7 @@ from coordinator.server.etcd.errors import (
     status_of,
 )
 from coordinator.server.etcd.http2 import grpc_responses
-from coordinator.server.etcd.http2.compression import decompress
+from coordinator.server.etcd.http2.compression import decompress, decompressed_size
 from coordinator.wire.etcd_texts import STOPPED, TOO_MANY_REQUESTS
 from coordinator_sdk.errors import CoordinatorError
 
@@ -77,6 +85,7 @@ class GrpcStream(Call):
         "_handler",
         "_has_headers",
         "_is_half_closed",
+        "_is_held",
         "_large_bytes",
         "_partial",
         "_pending",
@@ -84,6 +93,7 @@ class GrpcStream(Call):
         "_receive_window",
         "_tasks",
         "_trailers",
+        "_untrusted_bytes",
         "id",
         "is_in_flight",
         "limits",
@@ -105,9 +115,9 @@ class GrpcStream(Call):
         self._began_s = 0.0
         self._code = _CANCELLED
         self._has_headers = False
-        self._is_half_closed = False
+        self._is_half_closed = self._is_held = False
         self._partial = b""
-        self._large_bytes = 0
+        self._large_bytes = self._untrusted_bytes = 0
         self._receive_window = STREAM_WINDOW
         self._content_length = -1
         self._handler: CallHandler | None = None
@@ -133,6 +143,8 @@ class GrpcStream(Call):
             self.caller = Caller(origin=self._connection.address)
             if served.method.path not in UNAUTHENTICATED_METHODS:
                 self.token_error = status_of(error)
+        if not self._connection.is_trusted and self.node.machine.auth.enabled:
+            self._connection.note_caller(self.caller, len(head.credential))
         if head.timeout_s is not None:
             loop = asyncio.get_running_loop()
             self._deadline = loop.call_later(head.timeout_s, self._expire)
@@ -177,6 +189,7 @@ class GrpcStream(Call):
                 and size >= 5
                 and data[0] == 0
                 and int.from_bytes(data[1:5], "big") == size - 5
+                and (size <= ANY_REQUEST_BYTES or not untrusted_account(self.node, self.caller))
             ):
                 self._ask(served, data[5:])  # The fast path: one whole, uncompressed request.
                 return
@@ -205,7 +218,8 @@ class GrpcStream(Call):
         part = self._partial + data if self._partial else data
         self._partial = b""
         at, message_max = 0, self.limits.request_bytes + MESSAGE_OVERHEAD_BYTES
-        while len(part) - at >= 5:
+        is_untrusted = bool(untrusted_account(self.node, self.caller))
+        while len(part) - at >= 5 and not self._is_held:
             length = int.from_bytes(part[at + 1 : at + 5], "big")
             if part[at] and not self.may_compress:
                 text = "grpc: compressed flag set with identity or empty encoding"
@@ -215,9 +229,16 @@ class GrpcStream(Call):
                     Code.RESOURCE_EXHAUSTED,
                     f"grpc: received message larger than max ({length} vs. {message_max})",
                 )
+            if is_untrusted and not self._may_decode(length):
+                break
             if len(part) - at - 5 < length:
                 break
             payload = part[at + 5 : at + 5 + length]
+            if is_untrusted:
+                size = decompressed_size(payload, LOGIN_BYTES) if part[at] else length
+                if not self._may_decode(size):
+                    break
+                self._untrusted_bytes += max(size, MESSAGE_BYTES_MIN)
             self._message(decompress(payload, message_max) if part[at] else payload)
             at += 5 + length
             if self.is_closed:
@@ -226,6 +247,27 @@ class GrpcStream(Call):
         if not connection.hold_partial(len(self._partial)):
             raise etcd_error(TOO_MANY_REQUESTS)
         self._replenish()
+
+    def _may_decode(self, size: int) -> bool:
+        """Return whether an untrusted caller may send a message; if not, begin to refuse it."""
+        size += self._untrusted_bytes
+        if size_refusal(self.node, self.caller, self.served.sized_as, size) is None:
+            return True
+        self._is_held = True
+        self.spawn(0, self._refuse_unless_trusted(size))
+        return False
+
+    async def _refuse_unless_trusted(self, size: int) -> None:
+        """Refuse a held message, unless this member had only not heard of its caller's rights."""
+        connection = self._connection
+        if self.token_error is not None:
+            self.caller = await connection.caller_cache.identify_linearizable(self._credential)
+        await admit_size(self.node, self.caller, self.served.sized_as, size)
+        self._is_held = False
+        self._collect(b"")
+        if self._is_half_closed and not self.is_closed:
+            self._half_close()
+        connection.count_held()
 
     def _replenish(self) -> None:
         """Send a window update once the client has used half of its window."""
@@ -285,6 +327,8 @@ class GrpcStream(Call):
             ) from None
 
     def _half_close(self) -> None:
+        if self._is_held:
+            return  # It is repeated once the held message is admitted.
         if self._partial:
             raise StatusError(Code.INTERNAL, "grpc: the last message is incomplete")
         if self._handler is not None:

@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.limits.untrusted import is_kept_from_log
 from coordinator.net.grpc.classes import encoded
 from coordinator.operations.alarms import hash_at, raised_alarms, set_alarm
 from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
@@ -91,6 +92,8 @@ class MaintenanceService(EtcdService):
         call.spawn(0, self._set_alarm(call, m))
 
     async def _set_alarm(self, call: Call, m: Message) -> None:
+        if is_kept_from_log(self.node, call.caller):
+            await confirm_operator(self.node, call.caller)
         alarm = (m.memberID, _ALARM_NAMES[m.alarm])
         is_listed = m.action == _ACTIVATE or alarm in raised_alarms(self.node)
         await set_alarm(call, *alarm, m.action == _ACTIVATE)

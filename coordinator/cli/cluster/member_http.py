@@ -1,0 +1,116 @@
+"""Read a member's own view of the cluster over plain HTTP.
+
+An SDK client registers through the log, so it cannot connect while commits are slow, and it leaves
+a member that does not serve. These requests need neither the member's disk nor a leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from msgspec import Struct
+
+from coordinator.cli.cluster.endpoint import http_request
+from coordinator_sdk import ApiKey, Password, Token
+from coordinator_sdk.errors import Conflict, CoordinatorError, NotFound, error_from_wire
+from coordinator_sdk.protocol.cluster import BackupReport, ClusterStatusResult, MemberInfo
+from coordinator_sdk.protocol.monitoring import ClusterFinding
+
+if TYPE_CHECKING:
+    from coordinator.cli.command import Context
+
+StructT = TypeVar("StructT", bound=Struct)
+
+_ID_FIELDS = ("cluster", "member", "leader")
+
+
+class MemberHttp:
+    """Asks the member at one URL, with the credential of the command line.
+
+    The methods raise `OSError` if no member answers, and `CoordinatorError` if it refuses.
+    """
+
+    def __init__(self, context: Context, url: str) -> None:
+        self._context = context
+        self._url = url
+        self._token = ""
+
+    async def members(self) -> list[MemberInfo]:
+        """Return the members that this one knows."""
+        answer = await self._get("cluster/members", "members")
+        return [_struct(MemberInfo, each) for each in answer["members"]]
+
+    async def status(self) -> ClusterStatusResult:
+        """Return the member's status."""
+        answer = await self._get("cluster/status", "applied_index")
+        if answer.get("backup"):
+            answer["backup"] = _struct(BackupReport, answer["backup"])
+        return _struct(ClusterStatusResult, answer)
+
+    async def findings(self) -> list[ClusterFinding]:
+        """Return the member's findings; early releases have none."""
+        try:
+            answer = await self._get("cluster/findings", "findings")
+        except NotFound:
+            return []
+        return [_struct(ClusterFinding, each) for each in answer["findings"]]
+
+    async def _get(self, route: str, expected: str) -> Any:
+        self._token = self._token or await self._log_in()
+        return await asyncio.to_thread(self._request, route, expected)
+
+    async def _log_in(self) -> str:
+        """Return the bearer token; empty without a credential, or if authentication is off."""
+        match self._context.credential:
+            case ApiKey(key=secret) | Token(token=str(secret)):
+                return secret.strip()
+            case Password(user=user, password=password):
+                login = {"user": user, "password": password}
+                with contextlib.suppress(Conflict):
+                    answer = await asyncio.to_thread(self._request, "auth/login", "token", login)
+                    return str(answer["token"])
+        return ""
+
+    def _request(self, route: str, expected: str, body: dict[str, str] | None = None) -> Any:
+        """Return the JSON response, which has the field ``expected`` if it is from a member."""
+        from urllib.error import HTTPError
+        from urllib.request import Request
+
+        request = Request(f"{self._url}/v1/{route}")
+        if self._token:
+            request.add_unredirected_header("Authorization", f"Bearer {self._token}")
+        if body is not None:
+            request.data = json.dumps(body).encode()
+            request.add_header("Content-Type", "application/json")
+        try:
+            answer = json.loads(http_request(self._context, request, self._context.command_timeout))
+        except HTTPError as error:
+            with error:
+                raise _refusal(error.read()) or error from None
+        except ValueError as error:
+            raise OSError("the response is not JSON") from error
+        if not isinstance(answer, dict) or expected not in answer:
+            raise OSError("the response is not from a member")
+        return answer
+
+
+def _refusal(body: bytes) -> CoordinatorError | None:
+    """Return the error in a response; None if it is not from a member."""
+    try:
+        facts = json.loads(body)["error"]
+        return error_from_wire(facts["code"], facts["message"], facts["details"])
+    except (ValueError, KeyError, TypeError):
+        return None
+
+
+def _struct(kind: type[StructT], plain: dict[str, Any]) -> StructT:
+    """Convert a flat JSON object, and ignore the fields of later releases."""
+    fields = {
+        name: int(value, 16) if name in _ID_FIELDS else value
+        for name, value in plain.items()
+        if name in kind.__struct_fields__
+    }
+    return kind(**fields)
