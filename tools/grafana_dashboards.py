@@ -126,6 +126,21 @@ CLUSTER = (
         ((quantile("etcd_disk_wal_fsync_duration_seconds", "instance"), MEMBER),),
     ),
     Panel(
+        "Oldest unfinished disk write",
+        "This keeps rising while a disk hangs.",
+        "s",
+        (
+            (f"coordinator_log_write_pending_seconds{JOB}", "{{instance}} log"),
+            (f"coordinator_state_write_pending_seconds{JOB}", "{{instance}} state database"),
+        ),
+    ),
+    Panel(
+        "Members that are not serving",
+        "Their clients move to other members.",
+        "short",
+        ((f"sum by (cause) (coordinator_not_serving{JOB})", "{{cause}}"),),
+    ),
+    Panel(
         "Round trip between members",
         "As the members measure it.",
         "s",

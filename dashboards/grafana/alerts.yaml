@@ -21,6 +21,15 @@ groups:
           description: "Writes and default reads fail on this member. Serializable reads still work, but may be stale."
           action: "Start the members that are down, or repair the network between them."
           page: howto/alerts.md#coordinatornoleader
+      - alert: CoordinatorNotServing
+        expr: coordinator_not_serving{cause!="no_leader"} == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running, but not serving ({{ $labels.cause }})"
+          description: "Its clients move to other members. One more failure may cause an outage."
+          action: "Run `coordctl doctor`. Check the member's disk or, for no_link, its outgoing peer connections."
+          page: howto/alerts.md#coordinatornotserving
       - alert: CoordinatorMembersApart
         expr: (min by (job, Remote) (etcd_network_active_peers) == 0) and on (job) (min by (job) (up) == 1)
         for: 1m
@@ -75,11 +84,14 @@ groups:
           action: "Run `coordctl doctor` to see which one it is and what uses the space."
           page: howto/alerts.md#coordinatornamespacenearquota
       - alert: CoordinatorSlowDisk
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25
+          or max by (job, instance) (coordinator_log_write_pending_seconds) > 1
+          or max by (job, instance) (coordinator_state_write_pending_seconds) > 10
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync its log"
+          summary: "{{ $labels.instance }} takes {{ $value | humanizeDuration }} to write to its disk"
           description: "Every write waits for the disks of a majority, and a slow leader may be replaced."
           action: "Move the data directory to a dedicated disk with low latency."
           page: howto/alerts.md#coordinatorslowdisk

@@ -17,22 +17,28 @@ export function lastIndex(sample: ClusterSample): number {
 }
 
 /** How many more voters can fail; below zero, there is no quorum. */
-export function tolerated(sample: ClusterSample): number {
+export function tolerated(sample: ClusterSample, notServing: readonly string[] = []): number {
   const voters = sample.members.filter((standing) => !standing.member.is_learner);
-  return voters.filter(isReached).length - (Math.floor(voters.length / 2) + 1);
+  const working = voters.filter((standing) => isReached(standing) && !notServing.includes(standing.member.member));
+  return working.length - (Math.floor(voters.length / 2) + 1);
 }
 
-export function verdict(sample: ClusterSample): string {
+export function verdict(sample: ClusterSample, notServing: readonly string[]): string {
   const reached = sample.members.filter(isReached);
   const system = logSystem(sample);
   const all = plural(sample.members.length, system ? "replica" : "member");
-  const reachable = `${reached.length} of ${all} ${reached.length === 1 ? "is" : "are"} reachable.`;
+  const stalled = reached.filter((standing) => notServing.includes(standing.member.member)).length;
+  const but = stalled ? `, but ${stalled} ${stalled === 1 ? "is" : "are"} not serving` : "";
+  const reachable = `${reached.length} of ${all} ${reached.length === 1 ? "is" : "are"} reachable${but}.`;
   if (system) return `${reachable} The log is stored in ${system}.`;
   if (sample.members.length === 1) return "The cluster has a single member, so it has no failover.";
   const last = lastIndex(sample);
   const slow = reached.filter((standing) => lagOf(standing, last) > LAG_ENTRIES).length;
   const lagging = slow ? ` ${plural(slow, "member is", "members are")} lagging.` : "";
-  return `${reachable} ${tolerance(tolerated(sample))}${lagging}`;
+  const failures = tolerated(sample, notServing);
+  // A member that cannot send reaches nobody, which says nothing about the quorum of the others.
+  if (stalled && failures < 0) return reachable;
+  return `${reachable} ${tolerance(failures)}${lagging}`;
 }
 
 function tolerance(failures: number): string {

@@ -18,8 +18,8 @@
   const isRaft = $derived(!cluster.sample || !logSystem(cluster.sample));
   const own = $derived(cluster.hello?.member_name);
   const sinceMs = $derived(cluster.heardAt - cluster.leaderlessMs);
-  const lost = $derived(health.outages.find(({ kind }) => kind === "no_leader"));
-  const others = $derived(health.outages.filter(({ kind }) => kind !== "no_leader"));
+  const lost = $derived(health.ownStall ?? health.outages.find(({ kind }) => kind === "no_leader"));
+  const others = $derived(health.outages.filter((each) => each.kind !== "no_leader" && !(isLeaderless && each === lost)));
 </script>
 
 {#if isLeaderless}
@@ -30,15 +30,19 @@
     </p>
     <p>
       Serializable reads and local copies still work, but their data may be stale.
-      Locks and leadership do not change hands, and watches receive no events.
+      {#if health.ownStall}
+        Clients move to the members that are serving.
+      {:else}
+        Locks and leadership do not change hands, and watches receive no events.
+      {/if}
     </p>
     <p>
       {#if lost}<Sentence text={lost.advice} />{/if}
-      {#if isRaft}See <a href={DRILL}>how to recover from a lost quorum</a>.{/if}
+      {#if isRaft && !health.ownStall}See <a href={DRILL}>how to recover from a lost quorum</a>.{/if}
     </p>
     <p class="small">
-      The outage began at {clock(sinceMs)}. Until it ends, the dashboard is read-only and shows the last known state of
-      member '{own}'.
+      The outage began at {clock(sinceMs)}, as observed by member '{own}'. Until it ends, the dashboard is read-only and
+      shows the last known state of that member.
     </p>
   </section>
 {:else if isSilent}

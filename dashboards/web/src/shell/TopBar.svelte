@@ -29,6 +29,7 @@
     const { connection, sample, unreachable } = cluster;
     if (connection !== "live") return { tone: "warn", words: WORDS[connection] };
     if (cluster.leaderlessMs || (sample && !cluster.hasLeader)) {
+      if (health.ownStall) return { tone: "bad", words: "Member not serving" };
       if (sample && logSystem(sample)) return { tone: "bad", words: "Log unreachable" };
       return { tone: "bad", words: sample && tolerated(sample) < 0 ? "No quorum" : "No leader" };
     }

@@ -101,10 +101,22 @@ class Cluster {
 
   #connected(hello: HelloResult): void {
     this.hello = hello;
+    // Such a greeting proves no login, and closing the form would discard what has been typed.
+    if (this.connection === "login" && hello.leaderless_ms) return;
     this.connection = "live";
     this.reason = "";
     this.epoch++;
     this.#watch();
+    if (hello.leaderless_ms) void this.#checkLogin(hello);
+  }
+
+  /** A member that is not serving greets everybody, so only a local read shows that a login is needed. */
+  async #checkLogin(hello: HelloResult): Promise<void> {
+    try {
+      await this.client.call("locks.list", { namespace: "default", limit: 1, serializable: true });
+    } catch (error) {
+      if (hello === this.client.hello && hasCode(error, "unauthenticated")) this.connection = "login";
+    }
   }
 
   #disconnected(reason: string): void {

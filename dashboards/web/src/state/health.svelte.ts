@@ -30,6 +30,16 @@ class Health {
     return this.findings.filter(isOutage);
   }
 
+  /** The ids of the members that report that they are not serving. */
+  get notServing(): readonly string[] {
+    return this.findings.filter(({ kind }) => kind === "not_serving").map(({ member }) => member);
+  }
+
+  /** The finding that says why the connected member is not serving, although it may have a leader. */
+  get ownStall(): ClusterFinding | undefined {
+    return this.findings.find(({ kind, member }) => kind === "not_serving" && member === cluster.hello?.member);
+  }
+
   /** The findings that no banner shows. */
   get issues(): readonly ClusterFinding[] {
     return this.findings.filter((finding) => !isOutage(finding));

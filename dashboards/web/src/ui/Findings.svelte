@@ -70,6 +70,9 @@
           <strong><Sentence text={headline} /></strong><Sentence text={text.slice(headline.length)} />
         </p>
         <span class="tools small">
+          {#if finding.observer && isFull}
+            <span class="dim">observed by <span data-fact="observer">{finding.observer}</span></span>
+          {/if}
           {#if finding.since_ms && isFull}<span class="dim">since {clock(finding.since_ms)}</span>{/if}
           {#if address}<a href={address}>View</a>{/if}
           {#if isCompact}
@@ -192,6 +195,9 @@
 
     .tools {
       grid-area: 3 / 2;
+      flex-wrap: wrap;
+      row-gap: 0;
+      white-space: normal;
     }
 
     .found.cut {

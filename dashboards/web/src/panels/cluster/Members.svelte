@@ -5,6 +5,7 @@
   import { isReached, logSystem } from "../../lib/standing";
   import { count, inOrder, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
+  import { health } from "../../state/health.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -87,6 +88,8 @@
                 {:else}{system ? "replica" : "voter"}{/if}
                 {#if standing && member.is_started && !answers}
                   <span class="bad"><span aria-hidden="true">✕</span> unreachable</span>
+                {:else if health.notServing.includes(member.member)}
+                  <span class="bad"><span aria-hidden="true">✕</span> not serving</span>
                 {/if}
               </td>
               <td data-label="Version" data-fact="release">

@@ -19,7 +19,7 @@
 </script>
 
 <Head title="Cluster">
-  {#snippet summary()}{#if sample && cluster.isLive}{verdict(sample)}{/if}{/snippet}
+  {#snippet summary()}{#if sample && cluster.isLive}{verdict(sample, health.notServing)}{/if}{/snippet}
 </Head>
 <Findings {findings} />
 <Members />

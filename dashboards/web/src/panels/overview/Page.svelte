@@ -34,7 +34,7 @@
         <strong class="ok" data-fact="issues">No issues.</strong>
       {/if}
       {#if sample}
-        <span data-fact="verdict">{verdict(sample)}</span>
+        <span data-fact="verdict">{verdict(sample, health.notServing)}</span>
       {:else if !seesCluster}
         Cluster status and charts require the <code>cluster:read</code> permission.
       {/if}
