@@ -81,6 +81,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(key=lambda item: places[item.path])
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Give slow tests a longer default timeout, since several of them share the cores."""
+    if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
+        item.add_marker(pytest.mark.timeout(180))
+
+
 @pytest.fixture(autouse=True)
 def repeatable_endpoint_order(request: pytest.FixtureRequest) -> Iterator[None]:
     """Let the clients of this process rank their endpoints as given, so that tests are repeatable.

@@ -4,10 +4,12 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from coordinator.cli import srv, tables
+from coordinator.cli.cluster import doctor, endpoint
 from coordinator.cli.cluster.doctor import LAG_ENTRIES, Finding, MemberReport, run_checks
 from coordinator.cli.cluster.endpoint import metrics_of
 from coordinator.cli.coordctl import build_parser
@@ -113,6 +115,33 @@ def test_doctor_reports_a_shared_finding_once() -> None:
     ]
     assert found[0].found == "it is stuck"
     assert found[1].found.startswith("the disk is full (since ")
+
+
+async def test_doctor_does_not_guess_an_observer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Members before release 0.9 relay the findings of others without naming the observer."""
+    member = AsyncMock()
+    member.status.return_value.name = "relay"
+    member.findings.return_value = [ClusterFinding("slow_disk", "bad", "", "", member=2)]
+    monkeypatch.setattr(doctor, "MemberHttp", Mock(return_value=member))
+    monkeypatch.setattr(doctor, "_connect", AsyncMock(return_value=None))
+    monkeypatch.setattr(endpoint, "metrics_of", AsyncMock())
+    report = await doctor.ask_member(Mock(), "relay")
+    assert [finding.observer for finding in report.findings] == [""]
+
+
+def test_doctor_names_observers_and_omits_stale_findings() -> None:
+    """What a cut-off member believes about a lock is shown only if no member knows better."""
+
+    def report(member: int, leader: int, *kinds: str) -> MemberReport:
+        findings = [ClusterFinding(kind, "bad", "", "", observer=f"o{member}") for kind in kinds]
+        return MemberReport(f"{member}", status=standing(member, leader), findings=findings)
+
+    stale = report(3, 0, "no_leader", "lock_stuck")
+    assert "lock stuck" in levels(stale)
+    assert "lock stuck" not in levels(report(1, 1), stale)
+    reports = [report(1, 1, "lock_stuck"), report(2, 1, "lock_stuck"), stale]
+    (line,) = [one for one in run_checks(reports, [], NOW) if one.check == "lock stuck"]
+    assert [name for name in ("o1", "o2", "o3") if name in line.found] == ["o1", "o2"]
 
 
 def test_doctor_distinguishes_a_slow_disk_from_a_slow_quorum() -> None:

@@ -20,25 +20,17 @@ from coordinator.domains.schedules import due_runs
 from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import EmbeddedCoordinator, embedded, running, running_cluster
-from tests.dashboard.browser import ROOT, WEB, Tab, tab_of
+from tests.dashboard.browser import ROOT, WEB, tab_of
 from tests.dashboard.contents import wait_in_line
 from tests.dashboard.pictures import shop
+from tests.dashboard.steps import SCREEN, first_screen
 from tests.support.application_failures import EXPECTED, application_failures
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
-SCREEN = {"width": 1280, "height": 800}
 ACTION = re.compile("…$|^Publish")
 """The buttons that change something."""
 PANELS = sorted(folder.name for folder in (WEB / "src" / "panels").iterdir())
-
-
-def first_screen(tab: Tab, kind: str, *words: str) -> None:
-    """Wait until what is wrong, and what to do about it, is seen without scrolling or a click."""
-    notice = tab.page.locator(f"[data-finding='{kind}'], [data-outage='{kind}']").first
-    for text in words:
-        expect(notice).to_contain_text(text, timeout=60_000)
-    expect(notice).to_be_in_viewport(ratio=1)
 
 
 def test_a_lost_quorum_is_explained(browser: Browser) -> None:

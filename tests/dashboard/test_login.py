@@ -11,6 +11,7 @@ from coordinator_sdk import Password
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, running, running_cluster
 from tests.dashboard.browser import Tab, tab_of
+from tests.dashboard.steps import log_in
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
@@ -50,14 +51,6 @@ def tab(browser: Browser, guarded: ClusterProcess) -> Iterator[Tab]:
     """A tab of somebody who has not logged in."""
     with tab_of(browser, guarded.urls[0]) as made:
         yield made
-
-
-def log_in(tab: Tab, user: str, password: str) -> None:
-    """Fill in the form."""
-    dialog = tab.page.get_by_role("dialog", name="Log in")
-    dialog.get_by_label("User").fill(user)
-    dialog.get_by_label("Password").fill(password)
-    dialog.get_by_role("button", name="Log in").click()
 
 
 def test_nothing_shows_before_the_login(tab: Tab) -> None:

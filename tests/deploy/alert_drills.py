@@ -293,6 +293,21 @@ def slow_disks(scene: Scene, count: int, seconds: float) -> Iterator[GoOn]:
 
 
 @contextmanager
+def hung_disk(scene: Scene) -> Iterator[GoOn]:
+    """The network volume of a follower stops answering."""
+    member = scene.cluster.followers()[0]
+    scene.fault(member, SLOW_DISK, "0.002")
+    with Client(member.url) as client:
+        for _ in range(30):  # Several slow syncs move the log off the event loop.
+            client.kv.put("written", "1")
+    with Client(scene.cluster.leader().url) as client:
+        scene.fault(member, SLOW_DISK, "inf")
+        yield lambda: client.kv.put("written", "1")
+    scene.fault(member, SLOW_DISK, "")
+    block_until("the member to serve", lambda: _is_ready(member.port))
+
+
+@contextmanager
 def cut_link(scene: Scene) -> Iterator[GoOn]:
     """Two followers can't reach each other, while the leader reaches both."""
     one, other = (member.name for member in scene.cluster.followers())
@@ -354,6 +369,7 @@ DRILLS: Final = {
     "CoordinatorStatesDiffer": Drill(wrong_memory),
     "CoordinatorSlowDisk": Drill(lambda scene: slow_disks(scene, 1, 0.6)),
     "CoordinatorSlowRequests": Drill(lambda scene: slow_disks(scene, 2, 1.6)),
+    "CoordinatorNotServing": Drill(hung_disk, frozenset({"CoordinatorSlowDisk"})),
     "CoordinatorMembersApart": Drill(cut_link),
     "CoordinatorLeaderChanges": Drill(restless_leaders, frozenset({"CoordinatorNoLeader"})),
     "CoordinatorMemberDown": Drill(lambda scene: lost_members(scene, 1)),

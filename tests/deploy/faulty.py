@@ -41,7 +41,9 @@ def add_faults() -> None:
 
     def slow_sync(fd: FileDescriptorLike) -> None:
         sync(fd)
-        time.sleep(float(wanted(SLOW_DISK) or 0))
+        begun = time.monotonic()
+        while (left := begun + float(wanted(SLOW_DISK) or 0) - time.monotonic()) > 0:
+            time.sleep(min(left, 0.05))  # Ending the fault also ends a sync that hangs.
 
     def tick_after_fault(self: Comparison) -> None:
         store = self._machine.keyspace.stores[USER]

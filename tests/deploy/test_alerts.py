@@ -40,6 +40,9 @@ HEALTHY = {
     **{series("up", member): "1x30" for member in "abc"},
     **{series("etcd_server_has_leader", member): "1x30" for member in "abc"},
     **{series("etcd_network_active_peers", member, Remote="9"): "1x30" for member in "ab"},
+    series("coordinator_not_serving", cause="log_disk"): "0x30",
+    series("coordinator_log_write_pending_seconds"): "0.002x30",
+    series("coordinator_state_write_pending_seconds"): "2x30",
     series("coordinator_raft_term"): "2x30",
     series("coordinator_states_differing"): "0x30",
     **{series("coordinator_states_rebuilt_total", member): "1x30" for member in "abc"},
@@ -75,7 +78,11 @@ HEALTHY = {
 
 DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorMemberDown": {series("up", "b"): "0x30"},
-    "CoordinatorNoLeader": {series("etcd_server_has_leader", "b"): "0x30"},
+    "CoordinatorNoLeader": {
+        series("etcd_server_has_leader", "b"): "0x30",
+        series("coordinator_not_serving", "b", cause="no_leader"): "1x30",
+    },
+    "CoordinatorNotServing": {series("coordinator_not_serving", cause="log_disk"): "1x30"},
     "CoordinatorMembersApart": {series("etcd_network_active_peers", "b", Remote="9"): "0x30"},
     "CoordinatorLeaderChanges": {series("coordinator_raft_term"): "0+1x30"},
     "CoordinatorStatesDiffer": {series("coordinator_states_differing"): "1x30"},
@@ -117,6 +124,9 @@ DRILLS: dict[str, dict[str, str]] = {
 }
 
 OTHER_DRILLS = [
+    ("CoordinatorNotServing", {series("coordinator_not_serving", cause="no_link"): "1x30"}),
+    ("CoordinatorSlowDisk", {series("coordinator_log_write_pending_seconds"): "0+60x30"}),
+    ("CoordinatorSlowDisk", {series("coordinator_state_write_pending_seconds"): "0+60x30"}),
     (
         "CoordinatorCertificateExpires",
         {series("coordinator_tls_client_expiry_timestamp_seconds", serial="1F"): f"{DAY}x30"},
@@ -189,6 +199,12 @@ def test_alerts_and_findings_have_the_same_thresholds(rules: dict[str, Any]) -> 
     for alert, ending in endings.items():
         assert rules[alert]["expr"].endswith(ending), alert
     assert rules["CoordinatorQuotaNearlyUsed"]["expr"].startswith(f"{thresholds.QUOTA_SHARE} <")
+    for file, limit_ms in (
+        ("log", thresholds.SLOW_LOG_WRITE_MS),
+        ("state", thresholds.SLOW_STATE_WRITE_MS),
+    ):
+        condition = rf"_{file}_write_pending_seconds\) > {limit_ms // 1000}\b"
+        assert re.search(condition, rules["CoordinatorSlowDisk"]["expr"])
     minutes = int(rules["CoordinatorServiceUnserved"]["for"].removesuffix("m"))
     assert minutes * 60_000 > STARTING_MS
 

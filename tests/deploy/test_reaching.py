@@ -14,7 +14,7 @@ from coordinator_sdk import TLS
 from coordinator_sdk.errors import ConnectFailed
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.deploy.programs import program
+from tests.deploy.nginx import nginx
 from tests.docs.blocks import blocks
 from tests.support.waiting import block_until
 
@@ -23,7 +23,6 @@ pytestmark = [pytest.mark.medium, pytest.mark.process]
 
 def test_nginx_in_front_of_a_member(repository: Path, tmp_path: Path) -> None:
     """With the page's configuration, clients and the dashboard's pages get through nginx by TLS."""
-    nginx = program(repository, "nginx/usr/sbin/nginx")
     coordctl = [sys.executable, "-m", "coordinator.cli.coordctl"]
     subprocess.run([*coordctl, "certs", "--dir", tmp_path], check=True, capture_output=True)
     port = free_port()
@@ -32,33 +31,21 @@ def test_nginx_in_front_of_a_member(repository: Path, tmp_path: Path) -> None:
         tmp_path / "data", environment={"COORDINATOR_ADVERTISE_CLIENT_URLS": url}
     )
     block = blocks(repository / "docs/howto/deploy.md")["coordinator.conf"]
-    for printed, here in {
+    replacements = {
         "listen 443": f"listen 127.0.0.1:{port}",
         "server_name db.example": "server_name localhost",
         "/etc/nginx/db.example-key.pem": f"{tmp_path}/server-key.pem",
         "/etc/nginx/db.example.pem": f"{tmp_path}/server.pem",
         "127.0.0.1:2379": f"127.0.0.1:{member.port}",
-    }.items():
-        assert printed in block
-        block = block.replace(printed, here)
-    kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-    places = "".join(f"{kind}_temp_path {tmp_path}/{kind};\n" for kind in kinds)
-    settings = tmp_path / "nginx.conf"
-    settings.write_text(
-        f"daemon off; master_process off; pid {tmp_path}/pid; error_log stderr;\n"
-        f"events {{}}\nhttp {{\naccess_log off;\n{places}{block}}}\n"
-    )
-    with member, subprocess.Popen([nginx, "-e", "stderr", "-c", settings]) as proxy:
-        try:
-            with Client(url, tls=TLS(ca=str(tmp_path / "ca.pem"))) as client:
-                client.kv.put("by", "websocket")
-            context = ssl.create_default_context(cafile=str(tmp_path / "ca.pem"))
-            headers = {"origin": url}
-            change = urllib.request.Request(f"{url}/v1/kv/by", b"page", headers, method="PUT")
-            with urllib.request.urlopen(change, context=context) as answer:
-                assert answer.status == 200
-        finally:
-            proxy.terminate()
+    }
+    with member, nginx(tmp_path, block, replacements, port):
+        with Client(url, tls=TLS(ca=str(tmp_path / "ca.pem"))) as client:
+            client.kv.put("by", "websocket")
+        context = ssl.create_default_context(cafile=str(tmp_path / "ca.pem"))
+        headers = {"origin": url}
+        change = urllib.request.Request(f"{url}/v1/kv/by", b"page", headers, method="PUT")
+        with urllib.request.urlopen(change, context=context) as answer:
+            assert answer.status == 200
 
 
 def has_ipv6() -> bool:

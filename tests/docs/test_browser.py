@@ -1,59 +1,49 @@
-"""The examples of the browser guide run as printed, in a real browser and on another origin."""
+"""The examples of the browser guide run as printed, in a real browser and behind nginx."""
 
-import os
 import re
-import shlex
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
+from jose import jwt
 from playwright.sync_api import Browser, Page, Route, expect
 
-from coordinator_sdk import Password
+from coordinator.api.connection import EXPIRY_GRACE_SECONDS
+from coordinator_sdk import Token
+from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.sync import Client
-from coordinator_sdk.testing import CoordinatorProcess, free_port, running
+from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.dashboard.browser import headless, tab_of
-from tests.docs.blocks import blocks, is_taken
-from tests.docs.programs import Background, run
-from tests.shape.source import ROOT
-from tests.support.nodejs import bundle, install_client
+from tests.docs.blocks import blocks
+from tests.docs.shop import GUIDE, Shop, coordctl, open_shop, printed, save_files
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
-GUIDE = ROOT / "docs/howto/browser.md"
-ACCOUNTS = """
-from fastapi import Cookie, HTTPException
-
-def current_user(user: str = Cookie("")):
-    if not user:
-        raise HTTPException(401)
-    return user
-"""
-ADMIN = Password("root", "secret")
+pytestmark = [pytest.mark.timeout(240), pytest.mark.process, pytest.mark.slow]
+DESIGNS = ("direct", "relay")
 SHIPPED = "Your order has shipped"
-SHOW = "(text) => (document.body.appendChild(document.createElement('li')).textContent = text)"
-
-
-def printed(program: str) -> list[str]:
-    """Return the arguments of the guide's commands for a program."""
-    return re.findall(rf"^\$ {program} (.+)$", GUIDE.read_text("utf-8"), re.MULTILINE)
-
-
-def save_files(folder: Path, url: str) -> None:
-    """Save the guide's files, pointed at a member."""
-    for name, text in blocks(GUIDE).items():
-        located = text.replace("keys.json", str(folder / "keys.json"))
-        (folder / name).write_text(located.replace("http://127.0.0.1:2379", url))
-
-
-def coordctl(member: CoordinatorProcess, arguments: str) -> None:
-    """Run a command that must succeed."""
-    words = ("--endpoints", member.url, *shlex.split(arguments))
-    run(ROOT, {}, "-m", "coordinator.cli.coordctl", *words)
+LOGOUT_SECONDS = 60
+"""The time within which the guide says that a logout ends delivery."""
+PATIENCE_MS = 2000 * LOGOUT_SECONDS
+RECORD_SOCKETS = """
+window.dialed = [];
+window.WebSocket = class extends WebSocket {
+  constructor(url, protocols) {
+    super(url, protocols);
+    dialed.push(url);
+  }
+};
+"""
+HANDSHAKE = {
+    "Upgrade": "websocket",
+    "Connection": "upgrade",
+    "Sec-WebSocket-Version": "13",
+    "Sec-WebSocket-Key": "A" * 22 + "==",
+    "Sec-WebSocket-Protocol": "coordinator.v2.json",
+}
 
 
 @pytest.fixture(scope="module")
@@ -101,49 +91,24 @@ def test_the_page_shows_each_message_once(
         expect(state).to_have_text("Connected")
 
 
-@pytest.fixture
-def port() -> int:
-    """The port of the application."""
-    return free_port()
+@pytest.fixture(scope="module")
+def installed_shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    """One member and application for all tests, each of which has its own users."""
+    with open_shop(tmp_path_factory.mktemp("shop")) as opened:
+        yield opened
 
 
 @pytest.fixture
-def guarded(port: int, tmp_path: Path) -> Iterator[CoordinatorProcess]:
-    """A member with the guide's issuer and role, and a notification each for Ana and Bob."""
-    run(tmp_path, {}, "-c", blocks(GUIDE)["make_keys.py"])
-    member_port = free_port()
-    save_files(tmp_path, f"http://127.0.0.1:{member_port}")
-    options = printed("coordinator serve")[1].replace("8080", str(port))
-    options = options.replace("issuers.toml", str(tmp_path / "issuers.toml"))
-    with running(port=member_port, options=options.split()) as started:
-        for command in printed("coordctl")[1:]:
-            coordctl(started, command)
-        with Client(started.url) as client:
-            client.topics.publish("users.app:bob", "private")
-            client.auth.init("secret")
-        yield started
+def shop(installed_shop: Shop) -> Iterator[Shop]:
+    """The shop behind a new nginx, whose rate limit no other test has used up."""
+    with installed_shop.proxy():
+        yield installed_shop
 
 
-@contextmanager
-def application(name: str, folder: Path, port: int, **variables: str) -> Iterator[None]:
-    """Run one of the guide's applications, with a login that trusts a cookie."""
-    (folder / "accounts.py").write_text(ACCOUNTS)
-    arguments = ("-m", "uvicorn", f"{name}:app", f"--port={port}")
-    with Background(folder, {**os.environ, **variables}, *arguments):
-        block_until("the application", lambda: is_taken(port))
-        yield
-
-
-@contextmanager
-def page_of_ana(browser: Browser, port: int, script: Path) -> Iterator[Page]:
-    """Open a page of the application with a script; only HTTP errors may occur in it."""
-    url = f"http://127.0.0.1:{port}"
-    with tab_of(browser, url) as tab:
-        tab.page.context.add_cookies([{"name": "user", "value": "ana", "url": url}])
-        tab.page.goto(f"{url}/openapi.json")
-        tab.page.add_script_tag(content=bundle(script))
-        yield tab.page
-        tab.complaints = [text for text in tab.complaints if "Failed to load resource" not in text]
+def shows(pages: list[Page], *texts: str) -> None:
+    """Wait until each page shows exactly these notifications."""
+    for page in pages:
+        expect(page.locator("li")).to_have_text(list(texts))
 
 
 def fail_next(page: Page, path: str) -> list[str]:
@@ -158,57 +123,144 @@ def fail_next(page: Page, path: str) -> list[str]:
     return failed
 
 
-def test_a_user_reads_her_own_topic_directly(
-    browser: Browser, guarded: CoordinatorProcess, port: int, tmp_path: Path
+@pytest.mark.parametrize("design", DESIGNS)
+def test_eight_tabs_do_not_block_the_site(browser: Browser, shop: Shop, design: str) -> None:
+    """Each tab gets the guide's notification, and leaves no subscription behind."""
+    with shop.visit(browser, "ana") as context:
+        pages = [shop.follow(context.new_page(), design, "ana") for _ in range(8)]
+        shows(pages, SHIPPED)
+        assert len(shop.admin.topics.subscribers()) == 8
+        request = "fetch('/', {signal: AbortSignal.timeout(20_000)}).then(({status}) => status)"
+        assert pages[0].evaluate(request) == 200
+    block_until("the end of the subscriptions", lambda: not shop.admin.topics.subscribers())
+
+
+@pytest.mark.parametrize("user", [42, "a&b+c@example.com"])
+def test_unusual_ids_and_payloads_arrive(browser: Browser, shop: Shop, user: int | str) -> None:
+    """An ID may be a number or need escaping, and invalid UTF-8 does not block later messages."""
+    large = "\N{EURO SIGN}" * 20_000
+    shop.notify(user, b"\xff", "two\n\nlines", large)
+    with shop.visit(browser, user) as context:
+        pages = [shop.follow(context.new_page(), design, user) for design in DESIGNS]
+        shows(pages, "\N{REPLACEMENT CHARACTER}", "two lines", large)
+
+
+@pytest.mark.threat("exposure-through-a-public-site")
+def test_a_logout_or_a_change_of_user_ends_delivery(browser: Browser, shop: Shop) -> None:
+    """Old tabs get nobody's messages, while a user who stays logged in misses none.
+
+    The cases share one test because each waits for the lifetime that the guide prints.
+    """
+    users = ("stays", "leaves", "switches")
+    shop.notify("next", "one", "two")
+    with ExitStack() as stack:
+        contexts = {user: stack.enter_context(shop.visit(browser, user)) for user in users}
+        pages = {}
+        for user, context in contexts.items():
+            shop.notify(user, "before")
+            pages[user] = [shop.follow(context.new_page(), design, user) for design in DESIGNS]
+            shows(pages[user], "before")
+
+        with ExitStack() as refusals:
+            for page in pages["leaves"] + pages["switches"]:
+                refusal = page.expect_response(lambda got: got.status == 401, timeout=PATIENCE_MS)
+                refusals.enter_context(refusal)
+            contexts["leaves"].clear_cookies()
+            shop.log_in(contexts["switches"], "next")
+        for direct, _ in (pages["leaves"], pages["switches"]):
+            expect(direct).to_have_title("Returned")
+
+        for user in ("leaves", "switches", "next", "stays"):
+            shop.notify(user, "after")
+        new = [shop.follow(contexts["switches"].new_page(), design, "next") for design in DESIGNS]
+        shows(new, "one", "two", "after")
+        shows(pages["stays"], "before", "after")
+        shows(pages["leaves"] + pages["switches"], "before")
+        followed = {each.pattern for each in shop.admin.topics.subscribers()}
+        assert followed == {"users.app:stays", "users.app:next"}
+
+
+def test_tokens_and_relayed_streams_last_less_than_a_minute(shop: Shop) -> None:
+    """The limit also holds for a page that ignores the logout."""
+    with shop.request("GET", "/coordinator-token?user=ana", {"Cookie": "user=ana"}) as response:
+        claims = jwt.get_unverified_claims(response.read().decode())
+    assert claims["exp"] - claims["iat"] + EXPIRY_GRACE_SECONDS < LOGOUT_SECONDS
+    [seconds] = re.findall(r"STREAM_SECONDS = (\d+)", blocks(GUIDE)["relay.py"])
+    assert int(seconds) < LOGOUT_SECONDS
+
+
+def test_a_token_gives_no_access_to_another_user(shop: Shop) -> None:
+    """The guide's role confines a visitor who does not use the guide's page."""
+    with shop.request("GET", "/coordinator-token?user=bob", {"Cookie": "user=bob"}) as response:
+        token = Token(response.read().decode())
+    with Client(shop.member.url, auth=token) as client, pytest.raises(PermissionDenied):
+        next(iter(client.topics.subscribe("users.app:ana", start="earliest")))
+
+
+def test_pages_recover_from_an_outage(browser: Browser, shop: Shop) -> None:
+    """The application restarts and pages load while the cluster is down; none bypasses nginx."""
+    shop.notify("eve", "before")
+    with shop.visit(browser, "eve") as context:
+        direct, relay = context.new_page(), context.new_page()
+        direct.add_init_script(RECORD_SOCKETS)
+        pages = [shop.follow(direct, "direct", "eve"), shop.follow(relay, "relay", "eve")]
+        shows(pages, "before")
+
+        shop.member.kill()  # After a graceful stop, clients would forget its URL.
+        failed = [fail_next(direct, "/coordinator-token"), fail_next(relay, "/notifications")]
+        shop.restart_application()
+        context.clock.install()
+        pages += [shop.follow(context.new_page(), design, "eve") for design in DESIGNS]
+        # The old page's token expires, and the new page's first subscription times out.
+        with pages[2].expect_console_message(lambda message: message.type == "warning"):
+            context.clock.fast_forward("10:00")
+        shop.member.start()
+
+        shop.notify("eve", "after")
+        shows(pages, "before", "after")
+        assert all(failed)
+        assert set(direct.evaluate("dialed")) == {f"wss://localhost:{shop.port}/v1/ws"}
+
+
+@pytest.mark.parametrize(
+    ("method", "path"),
+    [
+        ("GET", "/metrics"),
+        ("GET", "/"),
+        ("GET", "/health"),
+        ("GET", "/v1/cluster/members"),
+        ("POST", "/v3/cluster/member/list"),
+        ("POST", "/v3/kv/txn"),
+        ("POST", "/etcdserverpb.KV/Range"),
+        ("GET", "/v1/ws/../../metrics"),
+    ],
+)
+@pytest.mark.threat("exposure-through-a-public-site")
+def test_other_paths_never_reach_the_member(shop: Shop, method: str, path: str) -> None:
+    """The application answers in place of the metrics, the dashboard and the other APIs."""
+    with shop.request(method, path, {}) as response:
+        assert response.headers["served-by"] == "shop"
+
+
+def test_a_path_cannot_be_disguised_as_the_websocket(shop: Shop) -> None:
+    """The member receives the path that nginx matched, not one that names a key."""
+    with shop.request("GET", "/v1/kv/../ws", HANDSHAKE) as response:
+        assert response.status == 101
+
+
+@pytest.mark.parametrize(
+    ("path", "headers", "usual"), [("/v1/ws", HANDSHAKE, 101), ("/notifications", {}, 401)]
+)
+@pytest.mark.threat("exposure-through-a-public-site")
+def test_new_connections_are_rate_limited(
+    shop: Shop, path: str, headers: dict[str, str], usual: int
 ) -> None:
-    """A 502 from the token route is retried, both at first and after the token has expired."""
-    install_client(tmp_path)
-    with (
-        application("direct", tmp_path, port),
-        page_of_ana(browser, port, tmp_path / "direct.js") as page,
-    ):
-        failed = fail_next(page, "/coordinator-token")
-        page.evaluate(f"void bundled.followNotifications('ana', {SHOW})")
-        expect(page.locator("li")).to_have_text([SHIPPED])
-        assert failed
-
-        guarded.stop()
-        failed = fail_next(page, "/coordinator-token")
-        page.evaluate("() => { const { now } = Date; Date.now = () => now() + 3_600_000; }")
-        guarded.start()
-        large = "\N{EURO SIGN}" * 20_000
-        with Client(guarded.url, auth=ADMIN) as client:
-            client.topics.publish("users.app:ana", large)
-        expect(page.locator("li")).to_have_text([SHIPPED, large])
-        assert failed
-
-        refusal = f"(user) => bundled.followNotifications(user, {SHOW}).catch(({{code}}) => code)"
-        assert page.evaluate(refusal, "bob") == "permission_denied"
-        page.context.clear_cookies()
-        assert page.evaluate(refusal, "ana") == "unauthenticated"
-
-
-def test_a_user_reads_her_own_topic_through_the_relay(
-    browser: Browser, guarded: CoordinatorProcess, port: int, tmp_path: Path
-) -> None:
-    """The page resumes after a deployment with a 502, and leaves no subscription behind."""
-    variables = {"COORDINATOR_ENDPOINTS": guarded.url, "COORDINATOR_USER": "relay:secret"}
-    with Client(guarded.url, auth=ADMIN) as client, ExitStack() as relay:
-        client.auth.add_role("relay")
-        client.auth.add_user("relay", "secret")
-        client.auth.grant_role("relay", "relay")
-        grant = "role grant-permission relay topic:read default users.*"
-        coordctl(guarded, f"--user root:secret {grant}")
-        relay.enter_context(application("relay", tmp_path, port, **variables))
-        with page_of_ana(browser, port, tmp_path / "relay.js") as page:
-            page.evaluate(f"bundled.followNotifications({SHOW})")
-            expect(page.locator("li")).to_have_text([SHIPPED])
-            failed = fail_next(page, "/notifications")
-            relay.close()
-            client.topics.publish("users.app:bob", "private")
-            client.topics.publish("users.app:ana", "two\n\nlines")
-            relay.enter_context(application("relay", tmp_path, port, **variables))
-            expect(page.locator("li")).to_have_text([SHIPPED, "two lines"])
-            assert failed
-            assert len(client.topics.subscribers()) == 1
-        block_until("the end of the subscription", lambda: not client.topics.subscribers())
+    """A burst is admitted and then refused, while the rest of the site is still served."""
+    statuses: list[int] = []
+    while 429 not in statuses and len(statuses) < 500:
+        with shop.request("GET", path, headers) as response:
+            statuses.append(response.status)
+    assert statuses[:50] == [usual] * 50
+    assert statuses[-1] == 429
+    with shop.request("GET", "/", {}) as response:
+        assert response.status == 200

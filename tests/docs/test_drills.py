@@ -167,7 +167,7 @@ def test_a_wrong_clock_is_reported(page: Path, tmp_path: Path) -> None:
     )
     printed = typed(page, tmp_path, "wrong_clock", before=AHEAD, after=leads)
     assert [sign for sign in signs(page, "Wrong clock") if sign not in printed] == [], printed
-    assert re.search(r"clocks +at most 3[56]\d\d\.\d+ s apart", printed), printed
+    assert re.search(r"clocks +about 3[56]\d\d\.\d+ s apart", printed), printed
     assert re.search(r"reachable +member 'b', leader", printed), printed
 
 

@@ -85,7 +85,7 @@ def test_a_grpc_channel_survives_the_death_of_an_instance(
             register = ("run", "payments", "--port", str(port), "--drain", "100ms", "--")
             command = (sys.executable, "payments.py", str(port))
             running = start("-m", "coordinator.cli.coordctl", *register, *command)
-            stack.callback(running.stop)  # killed, it would leave its server behind
+            stack.callback(running.stop)
             return running
 
         instance = serve(first)

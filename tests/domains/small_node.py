@@ -25,6 +25,7 @@ from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import apis
 from coordinator.node.clients.turns import Turns
+from coordinator.node.clients.untrusted_turns import UntrustedTurns
 from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
 from coordinator.node.traffic import Traffic
@@ -80,6 +81,7 @@ class SmallNode:
         standing = SimpleNamespace(lead=0)
         self.replica: Any = SimpleNamespace(wall_ms=self.clock_ms, standing=standing)
         self.turns = Turns()
+        self.untrusted_turns = UntrustedTurns(lambda: 0.0)
         self.traffic = Traffic()
         self.containment = Containment()
         self.on_machine: list[Callable[[], None]] = []

@@ -10,6 +10,7 @@ import argparse
 import asyncio
 import inspect
 import json
+import os
 import sys
 import tempfile
 import time
@@ -40,7 +41,9 @@ from tests.drill.powercut import powercut
 from tests.drill.production.scenario import production
 from tests.drill.tickets import tickets
 from tests.drill.toolbox import toolbox
+from tests.drill.visitors.scenario import visitors
 from tests.drill.workers import workers
+from tests.support import slow_disk
 
 RESULTS = Path(__file__).resolve().parents[2] / "drill-results"
 
@@ -64,6 +67,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "production": production,
     "tickets": tickets,
     "toolbox": toolbox,
+    "visitors": visitors,
     "workers": workers,
 }
 
@@ -121,4 +125,6 @@ def main(argv: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    slow_disk.use_everywhere()
+    os.environ.update(slow_disk.with_site({}))  # For servers that a drill starts by other means.
     sys.exit(main(sys.argv[1:]))

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import AsyncMock, MagicMock, Mock, call
 
 import pytest
 
+from tests.drill.availability import scenario
 from tests.drill.availability.links import Network, Side
 from tests.drill.availability.page import BEGIN, END, PAGE, write_page
 from tests.drill.availability.probes import Probe, has_lost_lock, longest_gap, service
-from tests.drill.availability.results import verdict
+from tests.drill.availability.results import HUNG_DISK, STANDBY, verdict
 
 
 def measured(system: str, **changes: object) -> dict[str, Any]:
@@ -99,7 +101,7 @@ def test_what_was_not_measured_does_not_pass() -> None:
 
 
 def test_a_longer_gap_is_reported_and_marked(tmp_path: Path) -> None:
-    """A missed goal is no failure, a tie is no miss, and the rest of the page stays as it is."""
+    """A longer gap is no failure, a tie is not marked, and the rest of the page stays as it is."""
     measurements = [
         measured("coordinator", gap_s=1.1),
         measured("coordinator", route="HAProxy"),
@@ -112,10 +114,11 @@ def test_a_longer_gap_is_reported_and_marked(tmp_path: Path) -> None:
         "fault_seconds": 60,
         "etcd_version": "3",
         "cpu_busy_percent": 50,
+        "skipped": [],
         **verdict(measurements, []),
     }
     assert report["passed"]
-    assert report["missed_goals"] == ["80 ms, leader-pause, direct"]
+    assert report["behind_etcd"] == ["80 ms, leader-pause, direct"]
 
     page = tmp_path / PAGE.name
     before = PAGE.read_text(encoding="utf-8")
@@ -126,5 +129,34 @@ def test_a_longer_gap_is_reported_and_marked(tmp_path: Path) -> None:
     assert "| HAProxy | 0 (0) | 1.0 (1.0) |" in after
     assert after.split(BEGIN)[0] == before.split(BEGIN)[0]
     assert after.split(END)[1] == before.split(END)[1]
+    write_page({**report, "errors": ["etcd-1ms: it did not start"]}, page)
+    assert "etcd-1ms" in page.read_text(encoding="utf-8")
     with pytest.raises(SystemExit):
-        write_page({**report, "errors": ["etcd did not start"]}, page)
+        write_page({**report, "rows": []}, page)
+
+
+def test_goals_apply_to_valid_trials_of_nearby_clients_with_a_standby() -> None:
+    """A waiter that never gets its lock misses its goal."""
+    measurements = [
+        measured("coordinator", route=STANDBY, round_trip_ms=1, gap_s=2.5),
+        measured("coordinator", route=STANDBY, gap_s=2.6),
+        measured("coordinator", route=STANDBY, fault=HUNG_DISK, waiter_s=None),
+        measured("coordinator", route=STANDBY, round_trip_ms=200),
+        measured("coordinator", route=STANDBY, round_trip_ms=2, fault_took_effect=False),
+        measured("coordinator"),
+    ]
+    judged = [(goal["measured_s"], goal["met"]) for goal in verdict(measurements, [])["goals"]]
+    assert judged == [(2.5, True), (2.6, False), (None, False)]
+
+
+async def test_a_failed_trial_costs_no_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The next trial runs and is saved, and the drill fails."""
+    rows = [measured("coordinator")]
+    monkeypatch.setattr(scenario, "Cluster", MagicMock())
+    monkeypatch.setattr(scenario, "trial", AsyncMock(side_effect=[RuntimeError, rows]))
+    faults = [HUNG_DISK, "leader-pause"]
+    report = await scenario.availability(tmp_path / "run", 1, [80], faults, ["coordinator"])
+    assert (len(report["errors"]), len(report["rows"]), report["passed"]) == (1, 1, False)
+    assert json.loads((tmp_path / scenario.RAW_RESULTS).read_text()) == rows

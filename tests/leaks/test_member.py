@@ -10,12 +10,14 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.reading import NowView
+from coordinator.domains.topics import traces
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, ConsumerGroupSet
 from coordinator_sdk.protocol.kv import Compact, Put, Watch
 from coordinator_sdk.protocol.services import ServiceWatch
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.signals import TopicListen
-from coordinator_sdk.protocol.topics import TopicSubscribe
+from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish, TopicSubscribe
 from tests.leaks.batches import SIZES, assert_stops_growing, repeat
 from tests.leaks.census import Census
 from tests.leaks.connection import connected
@@ -74,10 +76,19 @@ async def test_a_second_batch_adds_nothing(
             await cycle(round)
             await round.end()
 
+        async def add_trace(name: str) -> None:
+            await connection.call(TopicPublish(NAMESPACE, name, b""))
+            await connection.call(TopicDelete(NAMESPACE, name))
+
         async def run_batch(count: int) -> None:
             for done in range(0, count, RETAINED_MAX):
                 await repeat(run_round, min(RETAINED_MAX, count - done))
                 await member.scrape()
+                await member.pass_retention([session])
+                await connection.log_in()
+            # The traces of topics are summarized in bulk, so each census is taken right after that.
+            if kept := traces.matching(NowView(member.node.keyspace), NAMESPACE, ">"):
+                await repeat(add_trace, traces.TRACES_MAX - len(kept))
                 await member.pass_retention([session])
                 await connection.log_in()
             revision = (await connection.call(Put(b"last", b""))).revision

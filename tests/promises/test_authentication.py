@@ -25,6 +25,7 @@ pytestmark = pytest.mark.medium
 
 
 @pytest.mark.guarantee("apply-time-authorization")
+@pytest.mark.threat("access-beyond-a-users-roles")
 def test_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
     """A permission that is revoked while a write is in flight no longer applies to it."""
     members: Any = member
@@ -41,6 +42,7 @@ def test_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
 @pytest.mark.guarantee("apply-time-authorization")
 @pytest.mark.own_authentication
 @pytest.mark.production
+@pytest.mark.threat("use-of-revoked-access")
 async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path):
     """Revoking a permission ends the streams that needed it, and no others."""
     async with serving(size, tmp_path) as members:
@@ -61,6 +63,7 @@ async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path)
 @pytest.mark.own_authentication
 @pytest.mark.guarantee("mandatory-credentials")
 @pytest.mark.production
+@pytest.mark.threat("unauthenticated-access")
 async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     """With authentication on, anonymous callers are rejected on every route and operation that is
     not listed as open."""
@@ -85,6 +88,7 @@ async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
 @pytest.mark.own_authentication
 @pytest.mark.guarantee("credential-revocation")
 @pytest.mark.production
+@pytest.mark.threat("use-of-revoked-access")
 async def test_revoked_credentials_are_invalid(size: int, tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both
     with their user, even if a later user has the same name."""

@@ -26,6 +26,7 @@ pytestmark = pytest.mark.production
 @pytest.mark.medium
 @pytest.mark.guarantee("user-isolation")
 @pytest.mark.own_authentication
+@pytest.mark.threat("access-beyond-a-users-roles")
 async def test_the_data_of_another_team_changes_no_answer(size: int, tmp_path: Path):
     """Every member answers a user the same before and after hidden objects were created."""
     async with serving(size, tmp_path) as members:

@@ -24,11 +24,13 @@ from coordinator_sdk._blocking.background import SWEEP_SECONDS
 from coordinator_sdk._blocking.portal import EXIT_SECONDS
 from coordinator_sdk._connection.calls import LEAVE_SECONDS
 from coordinator_sdk._connection.renewal import MARGIN_SECONDS_MIN, margin
+from coordinator_sdk._parts.reopening import _PAUSES
 from coordinator_sdk.cache import _RETAIN_SECONDS
 from coordinator_sdk.limits._batches import SPENDING_SECONDS
 from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX
 from coordinator_sdk.protocol.topics import Retention
 from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_TTL
+from tests.promises.shortcuts import Test, shortcuts
 from tests.simulation.doubt import LATE_SECONDS
 from tests.support.formats import new_machine
 
@@ -42,8 +44,6 @@ ONE_MEMBER = {"corruption-detection": "It is about one member's own files, and a
 """The guarantees that need no test on three members, each with the reason."""
 CLUSTER_FIXTURES = {"size", "member", "processes"}
 CLUSTER_CALLS = {"together", "chaos.running", "ClusterProcess", "upgrade_under_load"}
-
-Test = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def mib(size: int) -> str:
@@ -77,7 +77,11 @@ def figures() -> dict[str, list[str]]:
             config.auto_compaction_retention.replace("h", " h"),
             mib(config.history_bytes),
         ],
-        "loss-notification": [f"{margin(100):.0f} %", f"{MARGIN_SECONDS_MIN} s"],
+        "loss-notification": [
+            f"{margin(100):.0f} %",
+            f"{MARGIN_SECONDS_MIN} s",
+            f"{_PAUSES.cap:g} s",
+        ],
         "short-outages": [f"{SHORTEST_TTL:g} s"],
         "bounded-release": [f"{LEAVE_SECONDS:g} s"],
         "release-on-exit": [f"{SWEEP_SECONDS} s", f"{EXIT_SECONDS:g} s"],
@@ -141,21 +145,6 @@ def runs_on_a_cluster(test: Test) -> bool:
         for node in ast.walk(test)
         if isinstance(node, ast.Call)
     )
-
-
-def shortcuts(test: Test) -> Iterator[str]:
-    """Yield the statements by which a test ends early, or leaves its work to another test."""
-    nested = {
-        inner
-        for node in ast.walk(test)
-        if isinstance(node, Test) and node is not test and node.name != "scene"
-        for inner in ast.walk(node)
-    }
-    for node in ast.walk(test):
-        is_return = isinstance(node, ast.Return) and node not in nested
-        callee = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
-        if is_return or re.fullmatch(r"(.*\.)?test_\w+|pytest\.(skip|xfail)", callee):
-            yield f"{test.name}: {ast.unparse(node)}"
 
 
 @pytest.mark.medium

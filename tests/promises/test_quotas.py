@@ -20,6 +20,7 @@ QUOTA = 20_000
 
 @pytest.mark.medium
 @pytest.mark.guarantee("quota-isolation")
+@pytest.mark.threat("resource-exhaustion-by-one-user")
 async def test_a_quota_stops_only_its_owner(size: int, tmp_path: Path):
     """A flood through several members ends within one request of the quota on all of them. Locks
     and deletions go on, and so does another team."""

@@ -216,6 +216,12 @@ STEPS_SINCE = {
         ("GET", "/readyz/nonsense", b""),
         ("GET", "/livez/serializable_read", b""),
     ),
+    8: (
+        ("PUT", "/v1/retention-rules/ruled.*", b'{"max_messages": 3}'),
+        ("GET", "/v1/retention-rules", b""),
+        ("DELETE", "/v1/retention-rules/ruled.*", b""),
+        ("DELETE", "/v1/retention-rules/none", b""),
+    ),
 }
 COMMANDS_SINCE = {
     2: (
@@ -301,6 +307,13 @@ COMMANDS_SINCE = {
         ("snapshot", "last"),
         ("snapshot", "save", "ctl.db"),
         ("upgrade", "now"),
+    ),
+    8: (
+        ("lock", "ctl", "--time-limit", "10m", "--", "true"),
+        ("lock", "overrun", "--time-limit", "50ms", "--", "sleep", "60"),
+        ("topic", "set-rule", "ruled.>", "--max-messages", "100", "--max-idle", "24h"),
+        ("topic", "rules", "-w", "json"),
+        ("topic", "rm-rule", "ruled.>"),
     ),
 }
 """What came with later formats."""

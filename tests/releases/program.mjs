@@ -31,6 +31,12 @@ await locks.request(name, async (lock) => {
   results.contended = await codeOf(locks.request(name, { timeoutMs: 0 }, () => {}));
 });
 results.released = await locks.request(name, { ifAvailable: true }, Boolean);
+const overrun = (lock) =>
+  new Promise((resolve) => {
+    lock.signal.addEventListener("abort", resolve);
+    lock.extend(10);
+  });
+results.overrun = await codeOf(locks.request(name, { timeLimitMs: 600_000 }, overrun));
 results.watched = (await next(changes)).value;
 results.stale = await codeOf(kv.put(name, "stale", { ifRevision: 0 }));
 

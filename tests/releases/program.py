@@ -384,6 +384,34 @@ async def shortcuts(client: Client) -> None:
     emit("freed", (await client.kv.compact(last.revision, physical=True)).revision > 0)
 
 
+async def time_limits(client: Client) -> None:
+    """Extend a time limit, and lose a lock, a lock set and a permit by exceeding it."""
+    for grant in (
+        client.locks.lock("limited", time_limit=600),
+        client.locks.all("limited/a", "limited/b", time_limit=600),
+        client.locks.semaphore("limited", limit=2, time_limit=600),
+    ):
+        try:
+            async with grant:
+                await grant.extend()
+                emit("extended", grant.held)
+                await grant.extend(0.01)
+                await asyncio.Event().wait()
+        except errors.LockLost as error:
+            emit("overrun", error.code, grant.held)
+
+
+async def retention_rules(client: Client) -> None:
+    """Set a rule, create a topic under it, and delete the rule."""
+    await client.topics.set_rule("devices.>", max_messages=100, max_idle=86_400)
+    await client.topics.publish("devices.17", "online")
+    info = await client.topics.get("devices.17")
+    emit("ruled", info.rule, info.retention.max_messages)
+    emit("rules", [rule.pattern for rule in await client.topics.rules()])
+    await client.topics.delete_rule("devices.>")
+    emit("no rules", await client.topics.rules())
+
+
 async def try_take(budget: Any) -> None:
     """Ask for more than there can be."""
     async with budget.take(500_000):
@@ -435,6 +463,9 @@ async def main(url: str, format: int) -> None:
 
             await use_messages(client)
             await use_history(client)
+        if format >= 8:
+            await time_limits(client)
+            await retention_rules(client)
         members = await client.cluster.members()
         status = await client.cluster.status()
         emit("cluster", len(members), status.role, status.alarms)

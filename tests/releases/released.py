@@ -24,12 +24,16 @@ FORMATS = {
     5: "e5f7af20660a1c90876314520ab4d3d9532e0e44",
     6: "8e6d961987b869c39fda98b3a704c8d6a5135d73",
     7: "21c8e05c5ea37729579cce2d565013d9aab515be",
+    8: "7db24d23873337ec3dbfece8cd45afcb523c6ce0",
 }
 """For each cluster format, a commit that supports no later format."""
 
 some_releases_nightly = pytest.mark.parametrize(
     "release",
-    [pytest.param(format, marks=VARIANT if 2 <= format <= 6 else ()) for format in FORMATS],
+    [
+        pytest.param(format, marks=VARIANT if 1 < format < max(FORMATS) else ())
+        for format in FORMATS
+    ],
     indirect=True,
     ids="format{}".format,
 )

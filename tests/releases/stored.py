@@ -18,6 +18,7 @@ MESSAGES = "/v1/topics/kept.a/messages"
 SAME = (KEYS, "/v1/kv?prefix=&revision=5", "/v1/topics", MESSAGES)
 ALIKE = ("/v1/leases", "/v1/services", "/v1/locks", "/v1/cluster/members", "/v1/users")
 """These tell how much time is left, too."""
+SAME_SINCE_8 = ("/v1/retention-rules", "/v1/roles/visitors")
 SINCE = {
     2: ("/v1/jobs", "/v1/schedules"),
     3: ("/v1/latches", "/v1/latches/kept", "/v1/limits"),
@@ -26,6 +27,7 @@ SINCE = {
         *("/v1/consumers", "/v1/consumers/kept/positions", "/v1/consumers/kept/dead"),
         *("/v1/messages/planned", "/v1/cluster/grants?domain=locks&name=kept"),
     ),
+    8: SAME_SINCE_8,
 }
 """More of these, by the format that they came with."""
 
@@ -64,6 +66,11 @@ async def main():
                 async with await anext(group) as message:
                     message.put("handled", message.payload)
                 await (await anext(group)).reject("no such customer")
+        if int(sys.argv[4]) >= 8 and not await client.topics.rules():
+            await client.topics.set_rule("ruled.>", max_messages=3, max_idle=90_000)
+            await client.topics.publish("ruled.a", b"1")
+            await client.auth.add_role("visitors")
+            await client.auth.allow("visitors", "topic:read", "default", "users.{user}")
 
 asyncio.run(main())
 """
@@ -73,7 +80,7 @@ def contents(url: str, release: Release) -> dict[str, Any]:
     """Everything that lasts, as a server shows it."""
     later = [path for format, paths in SINCE.items() if format <= release.format for path in paths]
     found = {path: ask(url, "GET", path) for path in (*SAME, *ALIKE, *later)}
-    assert [path for path in SAME if found[path][0] != 200] == []
+    assert [path for path in (*SAME, *(found.keys() & SAME_SINCE_8)) if found[path][0] != 200] == []
     return found
 
 
@@ -89,7 +96,7 @@ def without_new_fields(answer: Any, earlier: Any) -> Any:
 
 def check(release: Release, before: dict[str, Any], after: dict[str, Any]) -> None:
     """Compare what two servers show; of one format, they show the same numbers."""
-    for path in SAME:
+    for path in (*SAME, *(before.keys() & SAME_SINCE_8)):
         status, answer = after[path]
         assert (status, without_new_fields(answer, before[path][1])) == before[path]
     for path in before.keys() - set(SAME):

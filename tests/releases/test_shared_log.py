@@ -33,7 +33,12 @@ def counted_replicas(data: Path) -> int:
 
 
 @pytest.mark.parametrize(
-    "format", [pytest.param(5, marks=VARIANT), *(format for format in FORMATS if format > 5)]
+    "format",
+    [
+        pytest.param(format, marks=VARIANT if format < max(FORMATS) - 1 else ())
+        for format in FORMATS
+        if format >= 5
+    ],
 )
 @pytest.mark.parametrize("engine", [postgres, etcd])
 async def test_replicas_of_two_releases_share_a_log(

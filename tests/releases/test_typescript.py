@@ -18,6 +18,7 @@ RESULTS = {
     "deregistered": [],
     "contended": "acquire_timeout",
     "released": True,
+    "overrun": "lock_lost",
     "watched": "guarded",
     "stale": "conflict",
     "leader": "elected",

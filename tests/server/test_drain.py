@@ -29,13 +29,17 @@ class Fleet:
         self._busy_until = 0.0
         self._arrivals: dict[int, float] = {}
 
+    @property
+    def is_serving(self) -> bool:
+        return int(self.now) not in self.leaderless
+
     async def drain(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(drain, "sleep", self._sleep)
         monkeypatch.setattr(drain, "monotonic", lambda: self.now)
         node: Any = SimpleNamespace(
             machine=SimpleNamespace(members=[1, 2, 3], index=0, requests=self),
             stopped=asyncio.Event(),
-            cluster=SimpleNamespace(reaches_leader=lambda: int(self.now) not in self.leaderless),
+            serving=self,
             connected_clients=SimpleNamespace(client_of=lambda connection: connection.client),
         )
         slot = SimpleNamespace(is_standby=False)

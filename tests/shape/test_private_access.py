@@ -36,7 +36,7 @@ INTERFACE = [
     Allowed(
         "_grants consumers jobs services signals",
         "_borrow _live _open _in_next_cluster _keep _in_use _users _end _close_in_background "
-        "_explain",
+        "_explain _releases",
         "What is attached to a session borrows it, keeps it open and reports its loss.",
     ),
     Allowed(
@@ -54,6 +54,7 @@ INTERFACE = [
         "_call_picker _pick_if_known _record_unreachable _record_response _abandon _snapshot",
         "The gRPC and httpx adapters report each attempt to the picker.",
     ),
+    Allowed("locks", "_lost_locks", "A fork or a new event loop forgets them with the sessions."),
     Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
     Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),

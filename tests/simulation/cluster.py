@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections import Counter, deque
 from dataclasses import dataclass, field, replace
+from enum import Enum
 from typing import Any
 
 from coordinator.config import Config, ConfigError
@@ -323,7 +324,7 @@ class Cluster:
             is_part = room.startswith(("coordinator.node", "coordinator.replica"))
             if id(part) in seen or not is_part or not hasattr(part, "__dict__"):
                 continue
-            if isinstance(part, Domain):
+            if isinstance(part, Domain | Enum):  # These outlive the run.
                 continue
             seen[id(part)] = None
             pending += part.__dict__.values()

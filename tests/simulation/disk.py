@@ -49,6 +49,7 @@ class Disk:
 
     Attributes:
         latency: Seconds that a sync of the log takes, at most; drawn anew for each.
+        congestion: Every write takes between 80 % and all of these seconds in addition.
         stalled_until: No write that starts before this time finishes before it.
     """
 
@@ -59,6 +60,7 @@ class Disk:
         self.format = 1
         self.latency = QUICK_SECONDS
         self.stalled_until = 0.0
+        self.congestion = 0.0
         self.torn = 0
         self._loop = loop
         self._rng = rng
@@ -70,7 +72,9 @@ class Disk:
 
     def draw_latency(self, syncs: int = 1) -> float:
         """Return the seconds that the next write takes."""
-        return self.stall_seconds + self._rng.random() * self.latency * syncs
+        share = self._rng.random()
+        queued = self.congestion * (0.8 + 0.2 * share)
+        return self.stall_seconds + queued + share * self.latency * syncs
 
     @property
     def stall_seconds(self) -> float:
@@ -197,7 +201,8 @@ class DelayedLog:
 
     def write_now(self, batch: LogBatch) -> bool:
         """See `LogWriter.write_now`; granted for every second entry, while nothing is under way."""
-        if self._is_due or self._disk.stall_seconds or batch.entries[0].index % 2:
+        is_slow = self._disk.stall_seconds or self._disk.congestion
+        if self._is_due or is_slow or batch.entries[0].index % 2:
             return False
         return self._log.write_now(batch)
 

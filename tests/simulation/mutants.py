@@ -37,6 +37,7 @@ from coordinator.engines.shared.core.progress import EndQuery
 from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.faults.comparison import Comparison
+from coordinator.node.faults.stall import StallDetector
 from coordinator.node.node import Node
 from coordinator.node.persistence import Persistence
 from coordinator.raft import follower, leader
@@ -476,6 +477,10 @@ MUTANTS: dict[str, Mutant] = {
     "discard slow reads": Mutant(
         RaftOrder, "ask_read_index", liveness.discard_slow_reads, profile=LIVENESS
     ),
+    "serve without applying": Mutant(
+        StallDetector, "tick", liveness.serve_without_applying, profile=LIVENESS
+    ),
+    "resign when slow": Mutant(StallDetector, "tick", liveness.resign_when_slow, profile=LIVENESS),
     "take over only when idle": Mutant(
         EndQuery, "lag_ms", liveness.take_over_only_when_idle, profile=SHARED_LIVENESS
     ),

@@ -31,7 +31,14 @@ def test_a_killed_leader_is_replaced_in_one_term(round_trip: float, seconds_max:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "name", ["answer replies", "discard slow reads", "take over only when idle"]
+    "name",
+    [
+        "answer replies",
+        "discard slow reads",
+        "serve without applying",
+        "resign when slow",
+        "take over only when idle",
+    ],
 )
 def test_the_general_checks_detect_a_loss_of_availability(name: str):
     """No check knows about these mutations."""

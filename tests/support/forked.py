@@ -26,6 +26,8 @@ from pathlib import Path
 from typing import Any, BinaryIO, NoReturn
 
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.support import slow_disk
+from tests.support.slow_site import sitecustomize
 
 SERVER = [sys.executable, "-m", "coordinator"]
 RELEASED = [sys.executable, "-P", "-m", "coordinator"]
@@ -202,8 +204,11 @@ def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) ->
     """Start a server as `CoordinatorProcess` does, forked if it runs today's program as it is, or
     that of a release."""
     program = RELEASED if command[:4] == RELEASED else SERVER
-    packages = member.environment.get("PYTHONPATH", "") if program is RELEASED else ""
+    path = member.environment.get("PYTHONPATH", "")
+    packages = path if program is RELEASED else ""
     added = {name for name in member.environment if name.startswith(("LD_", "PYTHON"))}
+    if program is SERVER and path == slow_disk.SITE:
+        added.remove("PYTHONPATH")  # `_prepare` does what Python would do at startup.
     if added != ({"PYTHONPATH"} if packages else set()) or command[: len(program)] != program:
         return _launch(member, command, log)
     args, environment = command[len(program) :], os.environ | member.environment
@@ -272,6 +277,8 @@ def _prepare(files: list[int]) -> None:
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(environment)
+    if environment.get("PYTHONPATH") == slow_disk.SITE:
+        sitecustomize.install()
     time.tzset()
     sys.argv[1:] = args
 

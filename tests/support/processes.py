@@ -9,6 +9,7 @@ from pathlib import Path
 
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.support.proxy import Network
+from tests.support.slow_disk import SlowDisk
 
 OPTIONS = ("--log-level", "info")
 START_SECONDS = 60.0
@@ -36,6 +37,17 @@ async def cuttable(
     )
     async with network.between(cluster), _kept(cluster):
         yield cluster, network
+
+
+@asynccontextmanager
+async def with_slow_disks(
+    directory: Path, size: int = 3, options: Sequence[str] = ()
+) -> AsyncIterator[tuple[ClusterProcess, dict[CoordinatorProcess, SlowDisk]]]:
+    """Run a cluster whose disks can be slowed down or hung."""
+    cluster = ClusterProcess(directory, size, options=(*OPTIONS, *options))
+    disks = {member: SlowDisk(member) for member in cluster.members}
+    async with _kept(cluster):
+        yield cluster, disks
 
 
 @asynccontextmanager

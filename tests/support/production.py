@@ -1,9 +1,9 @@
-"""The production profile: TLS on both ports, a login that is not root's, and scraped metrics.
+"""The production profile: TLS, a login that is not root's, scraped metrics and realistic syncs.
 
 With ``--profile=production``, every server that a test starts through the shared helpers is set up
 this way. The CA and the credential are in the SDK's environment variables, so clients, agents and
 other programs need no arguments. A test that enables authentication itself is marked
-``own_authentication``, and gets only TLS and the scrape.
+``own_authentication``, and gets everything except the login.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ from coordinator_sdk import testing
 from coordinator_sdk.protocol.auth import ACTIONS
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from coordinator_sdk.trust import dialling_context
+from tests.support import slow_disk
+from tests.support.slow_site import sitecustomize
 
 USER = "application"
 PASSWORD = "the password of the application"
@@ -127,7 +129,9 @@ def prepare(url: str, *, with_login: bool = True) -> str:
                 for method, path, body in _SETUP:
                     _request(connection, method, path, body)
             token = _log_in(connection)
-        _request(connection, "GET", "/metrics")
+        _, metrics = _request(connection, "GET", "/metrics")
+    if is_chosen:
+        slow_disk.verify(metrics.decode())
     secured_ports.append(connection.port)
     return token
 
@@ -197,6 +201,8 @@ def use() -> None:
     global is_chosen
     is_chosen = True
     os.environ["COORDINATOR_CACERT"] = certificate("ca")
+    sitecustomize.install()  # For the members that run in this process.
+    slow_disk.use_everywhere()
     create, wait = CoordinatorProcess.__init__, CoordinatorProcess.wait_until_ready
 
     def create_with_tls(member: CoordinatorProcess, *args: Any, **options: Any) -> None:

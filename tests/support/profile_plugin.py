@@ -13,7 +13,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--profile",
         default="plain",
         choices=["plain", "production"],
-        help="production: TLS on both ports, a login that is not root's, and scraped metrics",
+        help="production: TLS, a login that is not root's, scraped metrics and syncs of 2 ms",
     )
 
 

@@ -41,6 +41,7 @@ class Network:
         self._writers: dict[tuple[str, str], list[asyncio.StreamWriter]] = {}
         self._names: dict[int, str] = {}
         self._cuts: set[tuple[str, str]] = set()
+        self._not_dialing: set[str] = set()
         self._changed = asyncio.Event()
         self._accepting = self._dialing = None
         if production.is_chosen:
@@ -95,6 +96,13 @@ class Network:
                 self.cut(name, other)
                 self.cut(other, name)
 
+    def block_dialing(self, name: str) -> None:
+        """End and block the connections that a member opens; those that it accepts still work."""
+        self._not_dialing.add(name)
+        for other in self._members:
+            for writer in self._writers.pop((name, other), []):
+                writer.transport.abort()
+
     def reset(self, one: str, other: str) -> None:
         """Break the connections between two members; they may be made anew."""
         for pair in ((one, other), (other, one)):
@@ -104,6 +112,7 @@ class Network:
     def heal(self) -> None:
         """Let everything through again."""
         self._cuts.clear()
+        self._not_dialing.clear()
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
@@ -131,6 +140,8 @@ class Network:
         self, target: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         start, source = await self._greeting(reader)
+        while source in self._not_dialing:
+            await self._changed.wait()
         await self._passable(source, target)
         inner_reader, inner_writer = await asyncio.open_connection(
             "127.0.0.1", port, ssl=self._dialing

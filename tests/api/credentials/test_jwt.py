@@ -123,6 +123,7 @@ def forged() -> dict[str, str]:
 
 
 @pytest.mark.parametrize("name", list(forged()))
+@pytest.mark.threat("forged-tokens")
 def test_a_forged_token_is_refused(name: str) -> None:
     """A forged token is rejected, whichever keys are trusted besides the one it names."""
     text = forged()[name]

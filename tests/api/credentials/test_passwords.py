@@ -34,6 +34,7 @@ def test_a_hash_of_unknown_format_matches_no_password(kept: str) -> None:
     assert not verify_password("hash", kept)
 
 
+@pytest.mark.threat("password-guessing-and-user-enumeration")
 async def test_an_unknown_user_costs_the_same_hashing(monkeypatch: pytest.MonkeyPatch) -> None:
     """For an unknown user the same function runs with the same cost, and verification fails."""
     seen = []

@@ -237,6 +237,7 @@ async def test_metrics_use_the_text_format_and_etcds_names(member: Running) -> N
 # ---------------------------------------------------------------- pages
 
 
+@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 async def test_the_page_has_security_and_cache_headers(member: Running) -> None:
     """The page may run only its own scripts, can't be framed, and is cached by ETag."""
     page = await member.request("GET", "/")

@@ -64,6 +64,7 @@ def admit(made: ConnectionSlots, address: str = "192.0.2.1") -> ConnectionSlot:
     return slot
 
 
+@pytest.mark.threat("resource-exhaustion-without-a-login")
 def test_connections_are_capped_by_address() -> None:
     """A remote machine gets only its share; the local machine has a reserve."""
     slots = connection_slots(
@@ -226,6 +227,7 @@ async def test_root_is_served_over_http_at_the_cap(tmp_path: Path) -> None:
 
 @pytest.mark.medium
 @pytest.mark.usefixtures("from_afar")
+@pytest.mark.threat("resource-exhaustion-by-one-user")
 async def test_root_logs_in_on_a_websocket_at_the_cap(tmp_path: Path) -> None:
     """At the connection cap, root logs in on a WebSocket; other users are rejected."""
     async with crowded(tmp_path, "user") as (auth_server, _):

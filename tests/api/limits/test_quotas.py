@@ -98,6 +98,7 @@ def test_quota_counts_return_to_zero(history: list[tuple[int, int | str]]) -> No
     assert not quota._counts
 
 
+@pytest.mark.threat("resource-exhaustion-by-one-user")
 async def test_the_stream_quota_is_per_user(tmp_path: Path) -> None:
     """A user at its stream quota hinders neither another user nor root."""
     async with guarded(tmp_path, limits=few(streams=3, streams_per_user=2)) as member:
@@ -136,6 +137,7 @@ async def test_the_stream_quota_is_per_user(tmp_path: Path) -> None:
         await until(lambda: quota.total == 0)
 
 
+@pytest.mark.threat("resource-exhaustion-by-one-user")
 async def test_the_connection_quota_is_per_user(tmp_path: Path) -> None:
     """A user at its connection quota hinders neither another user nor root."""
     async with guarded(tmp_path, limits=few(connections_per_user=1)) as auth_server:

@@ -61,6 +61,7 @@ class Page:
         return await self.auth_server.member.request(method, target, body, self.headers(**options))
 
 
+@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 async def test_a_browser_login_sets_a_protected_cookie(auth_server: Guarded) -> None:
     """A browser login sets a cookie that scripts can't read and other sites can't send."""
     page = Page(auth_server)
@@ -85,6 +86,7 @@ async def test_a_wrong_password_sets_no_cookie(auth_server: Guarded) -> None:
     assert (answer.status, "set-cookie" in answer.headers) == (401, False)
 
 
+@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 async def test_a_change_by_cookie_needs_a_header_and_our_origin(auth_server: Guarded) -> None:
     """With a cookie, a change needs the header and the member's own origin; a read does not."""
     page = Page(auth_server)
@@ -151,6 +153,7 @@ async def test_an_allowed_origin_may_use_tokens_but_not_the_cookie(
         assert (await auth_server.request("PUT", "/v1/kv/a", b"1", headers=headers)).status == 200
 
 
+@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 async def test_a_rebound_host_name_is_refused(auth_server: Guarded) -> None:
     """A foreign name that resolves to this member (DNS rebinding) is rejected, except by probes."""
     for target in ("/", "/v1/auth/whoami", "/v1/auth/login", "/v1/kv", "/openapi.json", "/v1/ws"):

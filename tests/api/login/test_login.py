@@ -56,6 +56,7 @@ async def test_a_login_returns_a_token(auth_server: Guarded) -> None:
     ).status == 403
 
 
+@pytest.mark.threat("password-guessing-and-user-enumeration")
 async def test_a_failed_login_hides_whether_the_user_exists(auth_server: Guarded) -> None:
     """An unknown user, one without a password, and a wrong password get the same answer."""
     await auth_server.add_user("silent", password="", no_password=True)
@@ -291,6 +292,7 @@ async def test_reenabling_authentication_keeps_users_and_tokens(
 
 
 @pytest.mark.medium
+@pytest.mark.threat("password-guessing-and-user-enumeration")
 async def test_failed_logins_are_throttled_by_address(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:

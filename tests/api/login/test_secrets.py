@@ -97,6 +97,7 @@ def quiet_database() -> Iterator[None]:
 
 @pytest.mark.medium
 @pytest.mark.usefixtures("quiet_database")
+@pytest.mark.threat("leaked-secrets")
 async def test_planted_secrets_do_not_leak(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -128,6 +129,7 @@ async def test_planted_secrets_do_not_leak(
 
 @pytest.mark.medium
 @pytest.mark.usefixtures("quiet_database")
+@pytest.mark.threat("leaked-secrets")
 async def test_the_signing_key_does_not_leak(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -30,6 +30,7 @@ async def get_health(port: int, context: ssl.SSLContext) -> int:
         writer.close()
 
 
+@pytest.mark.threat("eavesdropping")
 async def test_https_beside_http(tmp_path: Path) -> None:
     """One list of addresses mixes http and https; both serve HTTP and the WebSocket."""
     authority = Authority(tmp_path)

@@ -146,6 +146,7 @@ async def test_a_visitor_subscribes_and_writes_once_it_is_allowed(site: Site) ->
         assert (await anext(messages)).payload == b"second"
 
 
+@pytest.mark.threat("resource-exhaustion-by-visitors")
 async def test_event_streams_leave_connections_for_services(site: Site) -> None:
     """The visitor beyond the share is refused, and does not keep its connection."""
     member = site.server.member

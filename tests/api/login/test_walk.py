@@ -65,6 +65,7 @@ async def walk(auth_server: Guarded) -> Walk:
     return result
 
 
+@pytest.mark.threat("unauthenticated-access")
 async def test_only_the_listed_routes_are_open(auth_server: Guarded, walk: Walk) -> None:
     """Without a credential every route returns 401, except those in the table, which are served."""
     wrong = []
@@ -127,6 +128,7 @@ async def test_every_route_rejects_every_forged_token(auth_server: Guarded, walk
             assert text not in message
 
 
+@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 async def test_a_token_in_the_url_is_not_accepted(auth_server: Guarded) -> None:
     """A token in a URL does not authenticate, under any parameter name."""
     for name in ("token", "access_token", "authorization", "api_key"):
@@ -147,6 +149,7 @@ async def test_the_open_operations_match_their_rules() -> None:
     assert {tag for tag in ANYBODY if not tag.startswith("_")} == OPEN_OPERATIONS
 
 
+@pytest.mark.threat("unauthenticated-access")
 async def test_an_anonymous_websocket_is_denied_every_operation(auth_server: Guarded) -> None:
     """On a WebSocket without a login, the greeting and every operation are rejected."""
     async with auth_server.member.web_socket(greet=False) as socket:
@@ -210,6 +213,7 @@ async def test_an_expired_token_is_denied_every_operation(auth_server: Guarded) 
             assert refused.code == "unauthenticated", kind
 
 
+@pytest.mark.threat("forged-tokens")
 async def test_a_websocket_rejects_forged_tokens(auth_server: Guarded) -> None:
     """Each forged token is refused in band, and at the upgrade."""
     forged = forgeries(auth_server.root, rsa_key())

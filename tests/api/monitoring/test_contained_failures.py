@@ -16,6 +16,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers.feed import FollowedGroup
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.totals import TopicTally
+from coordinator.node.faults.serving import Cause
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.machine import machine as machine_module
 from coordinator.testing import EmbeddedMember
@@ -321,7 +322,8 @@ async def test_a_listener_for_the_leader(rig):
         raise RuntimeError("planted")
 
     watch.on_found += [broken, lambda: calls.append(True)]
-    watch._notify(is_lost=False)
+    watch._announce(Cause.NO_LEADER)
+    watch._announce(None)
     assert calls == [True]
     await rig.assert_reported("", f"The background task {broken.__qualname__}")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import httpx
 import pytest
 
 from coordinator.domains.services.findings import ServiceScan
@@ -16,6 +17,7 @@ from coordinator_sdk.testing import embedded_cluster
 from tests.support.copied_records import copy_records
 from tests.support.monitored import NS, monitored
 from tests.support.steps import steps_of
+from tests.support.waiting import block_until
 
 NAME = "n00000"
 
@@ -40,6 +42,27 @@ async def test_a_step_costs_the_same_however_much_fails(tmp_path: Path) -> None:
             costs.append(costliest)
             assert scans[0].find(replica.wall_ms)
         assert costs[1] < 1.5 * costs[0], costs
+
+
+@pytest.mark.slow
+def test_a_cut_off_member_draws_no_conclusions_from_its_stale_state() -> None:
+    """A backlog that the majority has removed is not reported as stalled."""
+    with embedded_cluster() as cluster, Client(cluster.leader().url) as client:
+        stale = cluster.followers()[0]
+        with Client(stale.url) as direct:
+            direct.consumers.set("mailer", "mail")
+            direct.topics.publish("mail", b"x")
+
+        def kinds() -> set[str]:
+            answer = httpx.get(f"{stale.url}/v1/cluster/findings", trust_env=False).json()
+            return {each["kind"] for each in answer["findings"]}
+
+        with cluster.partition(stale):
+            block_until("the loss of the leader", lambda: "no_leader" in kinds())
+            client.consumers.remove("mailer")
+            for _ in range(30):
+                cluster.clock.advance(3)
+            assert "consumer_stalled" not in kinds()
 
 
 @pytest.mark.slow

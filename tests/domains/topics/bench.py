@@ -13,7 +13,7 @@ from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
 from coordinator.state.keyspace.records import SYSTEM, Events
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
-from coordinator_sdk.protocol.kv import Event
+from coordinator_sdk.protocol.kv import Event, EventType
 from coordinator_sdk.protocol.topics import (
     SubscriptionInfo,
     TopicGap,
@@ -90,6 +90,10 @@ class Bench:
         inside = [event for event in events if start <= event.kv.key < end]
         if inside:
             self.fanout.on_events(revision, inside)
+        start, end = model.topics(NS)
+        deleted = [event for event in events if event.type == EventType.DELETE]
+        if gone := [event for event in deleted if start <= event.kv.key < end]:
+            self.fanout.on_topics_gone(revision, gone)
 
     def publish(self, topic: str, payload: bytes = b"x") -> int:
         revision: int = self.machine.apply(TopicPublish(NS, topic, payload)).revision

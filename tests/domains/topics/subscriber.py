@@ -15,10 +15,18 @@ NAMES = [f"{number:03}.{'x' * 240}" for number in range(120)]
 class Subscriber:
     """A subscription that skips gaps, over one connection after the other."""
 
-    def __init__(self, bench: Bench, features: tuple[str, ...] = (RESUMING,), **start: Any) -> None:
+    def __init__(
+        self,
+        bench: Bench,
+        features: tuple[str, ...] = (RESUMING,),
+        pattern: str = ">",
+        **start: Any,
+    ) -> None:
         self.bench = bench
         self.gaps: list[TopicGap] = []
-        self.stream = MessageStream(TopicSubscribe(NS, ">", **start), True, 10**6, self.gaps.append)
+        self.stream = MessageStream(
+            TopicSubscribe(NS, pattern, **start), True, 10**6, self.gaps.append
+        )
         self.stream.member_features = lambda: features
         self.connect()
 

@@ -9,7 +9,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from coordinator.domains.topics import commands, model
+from coordinator.domains.topics import commands, model, traces
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.deletion import DELETED_KEPT_MS
 from coordinator.domains.topics.model import HEADER_BYTES, PUBLISH_TRIM_MAX
@@ -297,7 +297,7 @@ def test_a_deleted_topic_is_forgotten_in_the_end(machine):
     assert machine.get(model.topic_key(NS, TOPIC)) is not None, "messages are still there"
     run_slices(machine)
     run(machine, "forget")
-    assert (machine.keys, machine.timers) == ([model.floor_key(NS)], {})
+    assert (machine.keys, machine.timers) == ([model.floor_key(NS), traces.key(NS, TOPIC)], {})
     assert publish(machine) == SLICE_MAX + 51, "but none of its sequences is used again"
 
 

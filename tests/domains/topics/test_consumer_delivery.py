@@ -674,7 +674,7 @@ def test_cursors_do_not_outlive_a_deleted_topic(billing: Billing) -> None:
     billing.apply(TopicDelete(NS, "orders.a"))
     billing.fire("forget")
     billing.fire(deleted_topics.KIND)
-    assert set(billing.kinds()) == {"group", "indexed", "floor"}
+    assert set(billing.kinds()) == {"group", "indexed", "floor", "trace"}
     assert ranges(billing.take().gaps) == [(1, 1)]
     message = billing.publish()
     taken = billing.take()

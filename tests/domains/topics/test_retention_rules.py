@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains.topics import model
+from coordinator.domains.topics import message_ids, model, traces
 from coordinator.domains.topics.retention import AGE_TICKS
 from coordinator.domains.topics.retention_rules import idle, records
 from coordinator.domains.topics.retention_rules.commands import RULES_MAX
@@ -166,7 +166,7 @@ def test_a_group_continues_in_a_recreated_topic(billing: Billing, pattern: str):
     assert billing.group.missed == 0
 
 
-@pytest.mark.parametrize(("periods", "seen", "gaps"), [(1, 2, 0), (2, 2, 0), (1, 1, 1)])
+@pytest.mark.parametrize(("periods", "seen", "gaps"), [(1, 2, 0), (2, 2, 0), (1, 1, 1), (2, 1, 1)])
 def test_a_subscriber_continues_in_a_recreated_topic(periods: int, seen: int, gaps: int):
     """A jump in the sequences is no gap, but a missed message is."""
     bench = Bench()
@@ -201,15 +201,20 @@ def test_a_gap_names_only_messages_that_existed(after: dict[str, int]):
     assert bench.gaps(resumed) == [TopicGap(TOPIC, sequence + 1, sequence - 1)]
 
 
-def test_idle_topics_leave_nothing(billing: Billing):
+def test_idle_topics_leave_only_a_bounded_number_of_traces(billing: Billing):
     """Their records, ids, timers and cursors go, in entries of a bounded size."""
     billing.set()
     for number in range(300):
-        billing.apply(TopicPublish(NS, f"orders.{number}", b"", id="once"))
+        billing.apply(TopicPublish(NS, f"orders.{number}", b"", id="" if number % 30 else "once"))
     billing.drain()
+    while keys := billing.timers_of(message_ids.KIND):
+        for key in keys:
+            billing.run_timer(key)
     before = billing.published
     wait(billing, 3 * AGE_TICKS)
-    assert sorted(billing.kinds()) == ["floor", "group", "indexed", "rules"]
+    others = sorted(kind for kind in billing.kinds() if kind != traces.KIND)
+    assert others == ["floor", "group", "indexed", "rules", "summaries"]
+    assert len(traces.matching(billing, NS, ">")) < traces.TRACES_MAX
     assert not [key for key in billing.timers if b"orders" in key]
     sizes = [len(billing.log[revision + 1]) for revision in range(before, billing.published)]
     assert max(sizes) <= idle.WORK_MAX

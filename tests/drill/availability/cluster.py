@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -18,13 +20,16 @@ from coordinator_sdk.testing import free_port
 from tests.bench.report import ROOT
 from tests.compat.consul.servers import started, unpacked
 from tests.compat.etcd import PYPI, etcd_program
+from tests.drill.availability import name_servers
 from tests.drill.availability.links import Network
+from tests.support import slow_disk
 from tests.support.processes import START_SECONDS
 from tests.support.production import certificate, client_context
 
 HEALTH_PATHS = {"coordinator": "/readyz", "etcd": "/health"}
 HEALTH_SECONDS = 2.0
 POLL_SECONDS = 0.5
+SYNC_SECONDS = re.compile(r"^etcd_disk_wal_fsync_duration_seconds_sum (\S+)$", re.MULTILINE)
 HAPROXY = """
 global
     maxconn 200
@@ -77,6 +82,10 @@ class Cluster:
         self.members = [Member(name) for name in ("m1", "m2", "m3")]
         self.network = Network(round_trip_ms / 1000)
         self.balancer_port = free_port()
+        self.disks: dict[Member, slow_disk.Disk] = {}
+        """They have no effect on etcd."""
+        self.name_server = name_servers.NameServer()
+        self.has_name_servers = system == "coordinator" and name_servers.are_possible()
         self._http = httpx.AsyncClient(
             verify=client_context(), timeout=HEALTH_SECONDS, trust_env=False
         )
@@ -88,10 +97,16 @@ class Cluster:
         await asyncio.to_thread(directory.mkdir)
         async with self._http, AsyncExitStack() as stack:
             stack.callback(self.network.close)
+            program = server_command(self.system)
+            if self.has_name_servers:
+                serving = name_servers.serving(self.name_server, directory)
+                program = [*await stack.enter_async_context(serving), *program]
             for member in self.members:
                 await self.network.listen(member.name, member.link_port, member.peer_port)
-                command = [*server_command(self.system), *self._flags(member, directory)]
-                process = stack.enter_context(started(command, directory / f"{member.name}.log"))
+                command = [*program, *self._flags(member, directory)]
+                disk = self.disks[member] = slow_disk.Disk(directory / member.name, {})
+                log = directory / f"{member.name}.log"
+                process = stack.enter_context(started(command, log, disk.environment))
                 self.network.pids[member.name] = process.pid
             await self.member_in_role("leader")
             file = directory / "haproxy.cfg"
@@ -107,11 +122,16 @@ class Cluster:
         """Whether the health check succeeds at a port."""
         return await self._get(port, HEALTH_PATHS[self.system]) is not None
 
+    async def sync_seconds(self, member: Member) -> float:
+        """Return the total time of a member's finished syncs; NaN if it does not answer."""
+        found = SYNC_SECONDS.search(await self._get(member.port, "/metrics") or "")
+        return float(found[1]) if found else math.nan
+
     async def member_in_role(self, role: str) -> Member:
         """Wait until all members are healthy, and return the leader or a follower."""
         async with asyncio.timeout(START_SECONDS):
             while True:
-                roles = await asyncio.gather(*map(self._role_of, self.members))
+                roles = await asyncio.gather(*map(self.role_of, self.members))
                 if sorted(roles) == ["follower", "follower", "leader"]:
                     return self.members[roles.index(role)]
                 await asyncio.sleep(POLL_SECONDS)
@@ -134,7 +154,8 @@ class Cluster:
         finally:
             os.kill(self.network.pids[member.name], signal.SIGCONT)
 
-    async def _role_of(self, member: Member) -> str:
+    async def role_of(self, member: Member) -> str:
+        """Return "leader", "follower" or "unhealthy"."""
         if await self.is_healthy(member.port) and (
             text := await self._get(member.port, "/metrics")
         ):
@@ -149,14 +170,15 @@ class Cluster:
         return answer.text if answer.is_success else None
 
     def _flags(self, member: Member, directory: Path) -> list[str]:
-        peers = ",".join(f"{peer.name}={url_of(peer.link_port)}" for peer in self.members)
+        host = "localhost" if self.has_name_servers else "127.0.0.1"
+        peers = ",".join(f"{peer.name}=https://{host}:{peer.link_port}" for peer in self.members)
         return [
             f"--name={member.name}",
             f"--data-dir={directory / member.name}",
             f"--listen-client-urls={url_of(member.port)}",
             f"--advertise-client-urls={url_of(member.port)}",
             f"--listen-peer-urls={url_of(member.peer_port)}",
-            f"--initial-advertise-peer-urls={url_of(member.link_port)}",
+            f"--initial-advertise-peer-urls=https://{host}:{member.link_port}",
             f"--initial-cluster={peers}",
             f"--cert-file={certificate('server')}",
             f"--key-file={certificate('server-key')}",

@@ -52,6 +52,12 @@ class Network:
             if name in side.members:
                 side.retransmit()
 
+    def disconnect(self, name: str) -> None:
+        """Close a member's connections, so that both sides have to dial again."""
+        for side in list(self.sides):
+            if name in side.members:
+                side.close()
+
     def close(self) -> None:
         """Close the proxies and their connections."""
         for server in self._servers:

@@ -12,38 +12,66 @@ from typing import Any
 
 from tests.bench.peers.report import table
 from tests.bench.report import ROOT, replaced
-from tests.drill.availability.results import SYSTEMS, Row, misses_goal
+from tests.drill.availability.results import Row, is_behind_etcd
 
 PAGE = ROOT / "docs" / "availability.md"
 BEGIN = "<!-- results: written by `make drill NAME=availability ARGS=--page` -->"
 END = "<!-- end of results -->"
-HEAD = ["Round trip (ms)", "Fault", "Route", "Lost locks", "Longest gap (s)", "Failed calls"]
+HEAD = [
+    "Round trip (ms)",
+    "Fault",
+    "Route",
+    "Lost locks",
+    "Longest gap (s)",
+    "Failed calls",
+    "Watcher (s)",
+    "Waiter (s)",
+]
+GOALS_HEAD = [
+    "Goal for clients with a standby",
+    "Round trip (ms)",
+    "Limit (s)",
+    "Measured (s)",
+    "Met",
+]
+
+
+def _figure(value: float | None) -> str:
+    return "never" if value is None else f"{value:,}"
+
+
+def _goal_cells(goal: Row) -> list[str]:
+    figures = (_figure(goal[key]) for key in ("round_trip_ms", "limit_s", "measured_s"))
+    return [goal["goal"], *figures, "Yes" if goal["met"] else "**No**"]
 
 
 def _cells(row: Row) -> list[str]:
     def both(key: str) -> str:
-        ours, theirs = (f"{row[system][key]:,}" if system in row else "n/a" for system in SYSTEMS)
-        return f"{ours} ({theirs})"
+        ours = _figure(row["coordinator"][key]) if key in row.get("coordinator", ()) else "n/a"
+        return f"{ours} ({_figure(row['etcd'][key])})" if key in row.get("etcd", ()) else ours
 
     return [
         str(row["round_trip_ms"]),
         row["fault"].replace("-", " "),
         row["route"],
         both("lost_locks"),
-        f"**{both('gap_s')}**" if misses_goal(row) else both("gap_s"),
+        f"**{both('gap_s')}**" if is_behind_etcd(row) else both("gap_s"),
         both("failed_calls"),
+        both("watcher_s"),
+        both("waiter_s"),
     ]
 
 
 def write_page(report: dict[str, Any], page: Path = PAGE) -> None:
-    """Replace the page's results, unless a trial was invalid or did not finish."""
-    if report["errors"]:
-        raise SystemExit(f"{page.name} was not written, because the report lists errors")
+    """Replace the page's results, and name the trials that were invalid or did not finish."""
+    if not report["rows"]:
+        raise SystemExit(f"{page.name} was not written, because nothing was measured")
+    compared = sum("etcd" in row and "coordinator" in row for row in report["rows"])
     machine = report["machine"]
     summary = (
         f"The figures for etcd {report['etcd_version']} are in parentheses. "
-        f"Coordinator's gap is longer than etcd's in {len(report['missed_goals'])} of "
-        f"{len(report['rows'])} rows, shown in bold."
+        f"Coordinator's gap is longer than etcd's in {len(report['behind_etcd'])} of "
+        f"the {compared} rows that have both, shown in bold."
     )
     facts = (
         f"Measured once on {report['taken_at'][:10]}, "
@@ -53,7 +81,11 @@ def write_page(report: dict[str, Any], page: Path = PAGE) -> None:
         f"The links added {report['link_lag_p99_ms']} ms to their intended delay "
         "(99th percentile of the worst row)."
     )
-    part = "\n\n".join([BEGIN, summary, table(HEAD, map(_cells, report["rows"])), facts, END])
+    if missing := [text.partition(":")[0] for text in (*report["errors"], *report["skipped"])]:
+        facts += f" These trials have no valid result: {'; '.join(missing)}."
+    goals = table(GOALS_HEAD, map(_goal_cells, report["goals"]))
+    rows = table(HEAD, map(_cells, report["rows"]))
+    part = "\n\n".join([BEGIN, goals, summary, rows, facts, END])
     page.write_text(replaced(page.read_text(encoding="utf-8"), part), encoding="utf-8")
 
 

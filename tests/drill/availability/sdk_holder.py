@@ -17,30 +17,35 @@ class SdkHolder:
     def __init__(self, name: str, ports: Sequence[int]) -> None:
         self._name = name
         self._urls = [url_of(port) for port in ports]
-        self._client = Client(*self._urls, tls=TLS(ca=certificate("ca")))
+        self.client = Client(*self._urls, tls=TLS(ca=certificate("ca")))
+
+    @property
+    def has_standby(self) -> bool:
+        """Whether the client has opened its second connection."""
+        return self.client._link.standby.endpoint is not None
 
     async def connect(self) -> None:
-        await self._client.connect()
+        await self.client.connect()
 
     async def member(self) -> object:
-        return (await self._client.cluster.status()).member
+        return (await self.client.cluster.status()).member
 
     async def acquire(self) -> None:
-        self._lock = await self._client.locks.lock(self._name).acquire()
+        self._lock = await self.client.locks.lock(self._name).acquire()
 
     async def write(self) -> None:
-        await self._client.kv.put(self._name, "value")
-        if self._client.connected:
-            assert self._client.endpoint in self._urls, "the client has bypassed HAProxy"
+        await self.client.kv.put(self._name, "value")
+        if self.client.connected:
+            assert self.client.endpoint in self._urls, "the client has bypassed HAProxy"
 
     async def read(self) -> None:
-        await self._client.kv.get(self._name)
+        await self.client.kv.get(self._name)
 
     async def holds_lock(self) -> bool:
         if not self._lock.held:
             return False
-        await self._client.kv.put(self._name, "value", guard=self._lock)
+        await self.client.kv.put(self._name, "value", guard=self._lock)
         return True
 
     async def close(self) -> None:
-        await self._client.close()
+        await self.client.close()

@@ -24,7 +24,7 @@ FAULTS = [
     for fault in ("kill", "freeze", "restart")
     for target in ("busiest", "leader")
 ]
-SCENARIOS = ["idle", *FAULTS, "rolling", "outage"]
+SCENARIOS = ["idle", *FAULTS, "stalls", "rolling", "outage"]
 """In the order in which they run. The outage comes last, because it ends all locks."""
 IDLE_SECONDS = 60.0
 """Long enough to include the periodic check of each standby."""
@@ -32,6 +32,9 @@ EMPTY_SECONDS = 3.0
 RECOVERY_SECONDS = 120.0
 SPREAD_SECONDS = 120.0
 OUTAGE_SECONDS = 30.0
+STALLS = 6
+STALL_SECONDS = 1.5
+STALL_INTERVAL_SECONDS = 20.0
 COLD_STARTS_MAX = 2.0
 BASELINE_FORMAT = 6
 """The cluster format of release 0.6.0."""
@@ -71,6 +74,8 @@ async def fleet(
                 result = {"joined_s": round(cold_start, 1), "settled_s": await running.settle()}
             elif name == "idle":
                 result = await _idle(running, seconds, empty)
+            elif name == "stalls":
+                result = await _stalls(running)
             elif name == "rolling":
                 result = await _rolling_restart(running)
             elif name == "outage":
@@ -184,6 +189,20 @@ async def _member_failure(running: Fleet, fault: str, target: str) -> Result:
         else:
             member.resume()
     return result | {"settled_s": await running.settle()}
+
+
+async def _stalls(running: Fleet) -> Result:
+    """Stall one member repeatedly, whether or not its clients have returned; it leads at first."""
+    member, clients = await running.leader(), running.clients
+    clients_before_stalls = []
+    for _ in range(STALLS):
+        next_at = time.monotonic() + STALL_INTERVAL_SECONDS
+        clients_before_stalls.append((await clients.status())[member.url])
+        member.pause()
+        await asyncio.sleep(STALL_SECONDS)
+        member.resume()
+        await asyncio.sleep(next_at - time.monotonic())
+    return {"had": clients_before_stalls, "settled_s": await running.settle()}
 
 
 async def _upgrade(running: Fleet) -> bool:

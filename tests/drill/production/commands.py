@@ -19,6 +19,8 @@ from pathlib import Path
 import psutil
 
 ABSOLUTE_PATH = re.compile(r"""(?<![^\s"'=<>(])/(?!dev/)""")
+SLOW_SITE = str(Path(__file__).parents[2] / "support/slow_site")
+"""Gives members realistic syncs; see `tests.support.slow_disk`."""
 UNIT = "etc/systemd/system/coordinator.service"
 RESTARTS_LEFT = "restarts-left"
 """If the site has this file, restarts fail after the number in it."""
@@ -112,7 +114,7 @@ def _start(machine: Path, variables: dict[str, str]) -> None:
         process = subprocess.Popen(
             command,
             cwd=unit["WorkingDirectory"],
-            env={**variables, "NOTIFY_SOCKET": f"@drill-{machine.name}"},
+            env={**variables, "NOTIFY_SOCKET": f"@drill-{machine.name}", "PYTHONPATH": SLOW_SITE},
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

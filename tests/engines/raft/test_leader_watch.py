@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coordinator.engines.raft.leader_watch import LeaderWatch
+from coordinator.node.faults.serving import Cause
 from tests.node.replicas import Replicas
 from tests.replica.raw import raw_of
 
@@ -18,10 +19,12 @@ class Watched:
         self.group = Replicas(voters)
         self.raw = raw_of(self.group.by_id[id])
         self.heard: dict[int, int] = {}
+        self.is_linked = True
         self.now_ms = self.slept_ms = 0
         self.leader_watch = LeaderWatch(
             self.raw,
             self.heard,
+            is_linked=lambda member: self.is_linked,
             timeout_ms=TIMEOUT_MS,
             boottime_ns=lambda: 1_000_000 * (self.now_ms + self.slept_ms),
         )
@@ -107,6 +110,21 @@ def test_a_timely_election_sends_no_client_away(gap_ms: int):
     follower.raw.raft.become_follower(follower.raw.term + 1, 3)
     follower.pass_ms(1000, 3)
     assert not follower.lost_at_ms
+
+
+def test_a_follower_that_cannot_send_does_not_serve():
+    """It attracts no clients from the start, and releases its own only if the fault lasts."""
+    follower = Watched(2)
+    serving = follower.leader_watch
+    follower.pass_ms(1000, 1)
+    follower.is_linked = False
+    follower.pass_ms(1900, 1)
+    assert (serving.is_serving, serving.cause) == (False, None)
+    follower.pass_ms(10_000, 1)
+    assert serving.cause is Cause.NO_LINK
+    assert len(follower.lost_at_ms) == 1
+    follower.is_linked = True
+    assert serving.is_serving
 
 
 def test_leaderless_time_includes_system_sleep():

@@ -15,13 +15,13 @@ import pytest
 
 from coordinator.config import Address
 from coordinator.config.rules import RANGES
-from coordinator.net.peers import dialling
 from coordinator.net.peers.errors import CannotListenForPeers, PeerUnreachable
 from coordinator.net.peers.frames import PREAMBLE, Kind, encode
 from coordinator.net.peers.hello import encode_hello
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.peers.traffic import Traffic
+from coordinator_sdk import reaching
 from tests.net.peers.handshake import HELLO, answer
 from tests.net.peers.member import HANGING_SECONDS, QUICK, Machine, RecordingPeer, connect, via
 from tests.sdk.addresses import resolved, silent
@@ -57,7 +57,7 @@ async def test_a_blackholed_address_falls_back_to_the_next(
     one, two = await machine.member(1), await machine.member(2)
     port = int(two.url.rpartition(":")[2])
     with silent() as dead:
-        resolved(monkeypatch, dialling, dead, ("127.0.0.1", port))
+        resolved(monkeypatch, reaching, dead, ("127.0.0.1", port))
         via(one, (two, [f"http://two.example:{port}"]))
         await one.until_event("linked", 2)
 

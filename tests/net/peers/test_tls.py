@@ -29,6 +29,7 @@ def credentials(folder: Path) -> dict[str, Any]:
 
 
 @pytest.mark.medium
+@pytest.mark.threat("eavesdropping")
 async def test_the_peer_protocol_works_over_tls(machine: Machine, tmp_path: Path) -> None:
     """Links, snapshots, inquiries and detection of dead processes work over TLS as without it."""
     settings = credentials(tmp_path)
@@ -53,6 +54,7 @@ async def test_the_peer_protocol_works_over_tls(machine: Machine, tmp_path: Path
     await one.until_event("process_died", 2)
 
 
+@pytest.mark.threat("member-impersonation")
 async def test_a_peer_without_a_trusted_certificate_is_rejected(
     machine: Machine, tmp_path: Path
 ) -> None:

@@ -84,6 +84,7 @@ def ask(port: int, context: ssl.SSLContext, session: Any = None) -> tuple[bytes,
 @pytest.mark.medium
 @pytest.mark.asyncio
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+@pytest.mark.threat("use-of-revoked-access")
 async def test_revocation_closes_every_protocol(tmp_path: Path, version: ssl.TLSVersion) -> None:
     """Only the revoked client loses its connections, and it cannot resume its TLS session."""
     authority = Authority(tmp_path)

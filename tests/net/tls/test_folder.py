@@ -77,6 +77,7 @@ def test_one_command_creates_authorities_and_certificates(
     assert "PRIVATE" not in output
 
 
+@pytest.mark.threat("member-impersonation")
 def test_a_client_is_never_a_member(tmp_path: Path) -> None:
     """Client and server certificates are not signed by the members' authority."""
     CertificateFolder(tmp_path).create(CertificateRequest())

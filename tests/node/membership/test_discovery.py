@@ -14,6 +14,7 @@ import pytest
 
 from coordinator.config import Config, ConfigError, resolve
 from coordinator.domains import apis
+from coordinator.net import lookups
 from coordinator.node.membership import discovery_client
 from coordinator.node.membership.bootstrap import find_origin
 from coordinator.node.membership.discovery import (
@@ -25,7 +26,6 @@ from coordinator.node.membership.discovery import (
 )
 from coordinator.node.membership.initial_cluster import InitialCluster
 from coordinator_sdk import TLS, Client, Password
-from coordinator_sdk.reaching import connect
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.support import member as in_process
 from tests.support.certificates import Authority
@@ -334,7 +334,9 @@ async def test_credentials_reach_neither_a_plain_network_nor_the_log(
 ):
     """The log says why they were not sent."""
     monkeypatch.setenv("COORDINATOR_API_KEY", key)
-    monkeypatch.setattr(discovery_client, "connect", lambda _, port: connect("127.0.0.1", port))
+    monkeypatch.setattr(
+        discovery_client, "resolve", lambda _, port: lookups.resolve("127.0.0.1", port)
+    )
     heads: list[bytes] = []
     async with answering(http(401, ""), http(200, COMPLETE), heads=heads) as server:
         await start_member(DiscoveryToken((server.replace("127.0.0.1", host),), TOKEN), 1)

@@ -651,3 +651,19 @@ def test_an_unanswered_call_counts_as_stuck() -> None:
     assert answer.value is not None
     wire.now += 100 * STUCK_SECONDS
     assert not wire.session.stuck(wire.now)
+
+
+def test_a_member_that_works_off_a_backlog_of_streams_is_not_stuck(wire: Wire) -> None:
+    """It is stuck only once its late answers stop."""
+    for key in (b"a", b"b", b"c"):
+        wire.session.open(EventStream(kv.Watch(key), 10))
+    taken = wire.session.take(wire.now)
+    assert taken is not None
+    assert wire.member is not None
+    floor, batch = taken
+    for request in batch[:-1]:
+        wire.now += STUCK_SECONDS - 1
+        assert not wire.session.stuck(wire.now)
+        answers = wire.member.handle(MSGPACK.encode_requests(floor, [request]))
+        wire.receive(wire.member.frame(answers))
+    assert wire.session.stuck(wire.now + STUCK_SECONDS)

@@ -105,7 +105,7 @@ async def test_a_member_cut_off_from_its_leader_greets_at_once(tmp_path: Path) -
         async with Client(cluster.url(name), retry=QUICK) as client:
             await put(client, "a", "1")
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(group, "reaches_leader", lambda: False)
+            patch.setattr(group.leader_watch, "_has_contact", lambda: False)
             patch.setattr(group, "propose", lambda proposal: held.append(proposal))
             held: list[Proposal] = []
             client = Client(cluster.url(name), retry=QUICK)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coordinator_sdk import Client
+from coordinator_sdk import Client, ConnectFailed, ConnectionLost, SessionLost
 from coordinator_sdk.errors import CoordinatorError, Exhausted, NoSpace, PermissionDenied
 from tests.sdk.connection.slow_members import Member, play
 from tests.sdk.model import Cluster
@@ -109,5 +109,39 @@ def test_only_a_successful_registration_ends_a_pending_deregistration(succeeds: 
                     await client.services.register("web", instance="a")
             await asyncio.sleep(70)
             assert bool(cluster.instances) == succeeds
+
+    play(scene)
+
+
+@pytest.mark.parametrize("owner", [None, "fixed"])
+@pytest.mark.parametrize("is_reused", [True, False])
+def test_a_request_does_not_collide_with_its_own_retried_release(
+    owner: str | None, is_reused: bool
+) -> None:
+    async def scene(members: list[Member]) -> None:
+        cluster = members[0].cluster
+        async with Client(members[0].url) as client:
+            async with client.locks.lock("l", owner=owner) as lock:
+                refuse_changes(cluster, 60)
+            await asyncio.sleep(30)
+            refuse_changes(cluster, 0)
+            async with lock if is_reused else client.locks.lock("l", owner=owner):
+                assert holdings(cluster) == 1
+            assert lock.session is not None
+            assert not lock.session._releases
+
+    play(scene)
+
+
+def test_a_single_attempt_that_cannot_open_a_session_reports_an_outage() -> None:
+    async def scene(members: list[Member]) -> None:
+        async with Client(members[0].url, timeout=1) as client:
+            for member in members:
+                member.kill()
+            await asyncio.sleep(1)
+            with pytest.raises(ConnectFailed) as caught:
+                await client.locks.lock("l").try_acquire()
+            assert isinstance(caught.value, ConnectionLost)
+            assert isinstance(caught.value, SessionLost)
 
     play(scene)

@@ -212,3 +212,19 @@ async def test_another_thread_cannot_reuse_the_object_of_a_stuck_holder(url: str
                 other.submit(lock.acquire).result().lost.wait()
 
     await asyncio.to_thread(work)
+
+
+@pytest.mark.medium
+async def test_a_holder_that_finds_held_false_frees_the_object(url: str) -> None:
+    """`if lock.held: lock.release()` never releases a lock that was lost."""
+
+    def work() -> None:
+        with sync.Client(url) as client, ThreadPoolExecutor(1) as other:
+            lock = client.locks.lock("l", time_limit=SHORT)
+            lock.acquire().lost.wait()
+            with pytest.raises(WouldDeadlock):
+                other.submit(lambda: lock.held or lock.try_acquire()).result()
+            assert not lock.held
+            assert other.submit(lock.try_acquire).result()
+
+    await asyncio.to_thread(work)

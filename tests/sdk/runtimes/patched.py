@@ -15,6 +15,7 @@ else:
 # ruff: noqa: E402 - these imports must follow the patching.
 import asyncio
 import atexit
+import contextvars
 import logging
 import os
 import queue
@@ -109,6 +110,42 @@ def check_handlers_callbacks_and_logs_run_in_the_programs_thread():
             assert calls.get() == threading.get_native_id()
         assert events.get() == threading.get_native_id()
         assert logs.get() == threading.get_native_id()
+
+
+def check_telemetry_runs_in_the_programs_thread_and_context():
+    calls: queue.Queue = queue.Queue()
+    is_answered = threading.Event()
+    span = contextvars.ContextVar("span", default="")
+
+    class Collector:
+        def begin(self, operation):
+            calls.put((span.get(), threading.get_native_id()))
+            is_answered.wait(5)  # As on a contended lock, so the operation ends first.
+            return lambda error: calls.put(("end", threading.get_native_id()))
+
+        def note(self, event):
+            calls.put(("note", threading.get_native_id()))
+
+    with sync.Client(telemetry=[Collector()]) as other:
+        span.set("parent")
+        other.kv.get(NAME)
+        is_answered.set()
+        for expected in ("note", "parent", "end"):
+            assert calls.get(timeout=30) == (expected, threading.get_native_id())
+
+
+def check_gevent_waits_only_for_a_client_that_has_work():
+    if LIBRARY != "gevent":
+        return
+    green.spawn(use_lock)
+    assert green.wait(timeout=30)
+    held = lock().acquire()
+    assert not green.wait(timeout=0.6)
+    held.release()
+    with sync.Client() as other:
+        other.topics.handler(f"{NAME}-idle", group=f"{NAME}-idle")(print)
+        assert not green.wait(timeout=0.6)
+    assert green.wait(timeout=30)
 
 
 def check_closed_clients_leave_no_descriptors():

@@ -2,6 +2,7 @@
 
 import shutil
 import socket
+import subprocess
 import sys
 
 import pytest
@@ -50,3 +51,31 @@ def test_the_flask_recipe_passes(repository, tmp_path):
             if name in ("pytest.ini", "shop.py", "test_shop.py"):
                 (tmp_path / name).write_text(text)
     assert "1 passed" in run(*PYTEST, cwd=tmp_path)
+
+
+DISRUPTIVE_TESTS = """
+from coordinator_sdk.sync import Client
+
+client = Client()
+
+def test_leak():
+    client.locks.lock("a").acquire()
+
+def test_kill(coordinator_server):
+    coordinator_server.kill()
+
+def test_pause(coordinator_server):
+    coordinator_server.pause()
+
+def test_next():
+    client.kv.put("a")
+"""
+
+
+def test_leaks_are_detected_and_the_server_is_restored(tmp_path):
+    """A test without fixtures fails for its leak, and no fault outlasts its test."""
+    (tmp_path / "test_it.py").write_text(DISRUPTIVE_TESTS)
+    command = [*PYTEST, "-o", "coordinator_shared_server=true"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert "FAILED test_it.py::test_leak" in done.stdout
+    assert "1 failed, 3 passed in" in done.stdout

@@ -58,6 +58,18 @@ async def test_positions_count_what_the_program_has_read(client: Client) -> None
         assert [(await anext(second)).payload for _ in range(2)] == [b"2", b"3"]
 
 
+async def test_a_saved_revision_that_the_cluster_has_not_reached_is_a_gap(client: Client) -> None:
+    """Positions from before a restore do not stop a subscriber that skips gaps."""
+    await client.topics.publish("a", "1")
+    saved = {"revision of >": 10**9}
+    async with client.topics.subscribe(
+        ">", start="earliest", after=saved, on_gap="continue"
+    ) as resumed:
+        await anext(resumed)
+        assert [gap.topic for gap in resumed.gaps] == [">"]
+        assert not saved.keys() & resumed.positions.keys()
+
+
 def test_synchronous_positions_count_what_the_program_has_read(member: CoordinatorProcess) -> None:
     """The synchronous client does not count buffered messages either."""
     with sync.Client(member.url) as client:

@@ -157,6 +157,7 @@ async def test_data_behind_a_refused_tunnel_is_dropped(front: Front) -> None:
         b"GET /livez HTTP/1.1\r\nhost: localhost\r\n" + b"x" * 40_000,
     ],
 )
+@pytest.mark.threat("resource-exhaustion-without-a-login")
 async def test_oversized_headers_get_431(front: Front, head: bytes) -> None:
     """Headers of more than 32 KiB are refused with 431, whether they end or not."""
     async with front.raw() as raw:

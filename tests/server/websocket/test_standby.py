@@ -125,7 +125,7 @@ async def test_a_standby_stays_while_its_member_has_no_leader(tmp_path: Path):
         await until(lambda: cluster.members[name].node.cluster.leader_watch.leaderless_ms)
         assert (await standby.call(Hello(features=[STANDBY]))).code == "no_leader"
         cluster.switchboard.heal_all()
-        await until(cluster.members[name].node.cluster.reaches_leader)
+        await until(lambda: cluster.members[name].node.serving.is_serving)
         assert (await standby.greet()).client
 
 

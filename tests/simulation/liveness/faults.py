@@ -6,6 +6,7 @@ import asyncio
 
 from tests.simulation.cluster import Host
 from tests.simulation.liveness.clusters import LivenessCluster
+from tests.simulation.liveness.scenario import SLOW_SYNC_SECONDS
 
 FOREVER_SECONDS = 100_000
 
@@ -16,6 +17,9 @@ async def inject(cluster: LivenessCluster, minority: list[Host]) -> None:
     seconds = scenario.seconds if scenario.heals else FOREVER_SECONDS
     if scenario.fault == "flapping":
         await _flap(cluster, minority, cluster.loop.now + seconds)
+        return
+    if scenario.fault == "slow disks":
+        await _congest(cluster, seconds)
         return
     majority = [host for host in cluster.hosts if host not in minority]
     for host in minority:
@@ -39,6 +43,19 @@ async def inject(cluster: LivenessCluster, minority: list[Host]) -> None:
     for host in minority:
         if host.life is None:
             host.boot()
+
+
+async def _congest(cluster: LivenessCluster, seconds: float) -> None:
+    for host in cluster.hosts:
+        assert host.node is not None
+        host.disk.congestion = SLOW_SYNC_SECONDS
+        host.node.serving.on_lost.append(
+            lambda: cluster.complain("a member that is as slow as the others released its clients")
+        )
+    await asyncio.sleep(seconds)
+    for host in cluster.hosts:
+        host.disk.congestion = 0
+    await asyncio.sleep(SLOW_SYNC_SECONDS)  # The last slow syncs are still running.
 
 
 async def _flap(cluster: LivenessCluster, minority: list[Host], end: float) -> None:

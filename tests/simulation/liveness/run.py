@@ -17,6 +17,7 @@ from tests.simulation.cluster import Host
 from tests.simulation.liveness.clusters import LivenessCluster
 from tests.simulation.liveness.faults import inject
 from tests.simulation.liveness.load import Load
+from tests.simulation.liveness.passive import PassiveClient
 from tests.simulation.liveness.scenario import Scenario
 from tests.simulation.liveness.shared import SharedCluster
 from tests.simulation.record import Record, listening
@@ -47,6 +48,7 @@ class LivenessRun:
         self.failover_seconds = 0.0
         """The time from the fault until a member of the majority led."""
         self._majority: list[Host] = []
+        self._passive: list[PassiveClient] = []
 
     def play(self) -> Result:
         """Run the scenario until it ends or a check fails."""
@@ -83,10 +85,15 @@ class LivenessRun:
             cluster.complain("the clients have not started")
         cluster.note(f"{scenario.fault} of {[host.name for host in minority]}")
         cluster.counts[scenario.fault] += 1
+        if scenario.fault in ("pause", "kill"):  # The SDK itself detects a silent member.
+            for client in self._passive:
+                client.move()
         fault = asyncio.ensure_future(inject(cluster, minority))
         if scenario.hits_leader:
             await self._watch_failover()
         term = self._term()
+        for client in self._passive:
+            client.release_lock()
         if scenario.heals:
             await self._watch(float("inf"), fault.done)
             await self._watch_recovery(minority)
@@ -111,7 +118,15 @@ class LivenessRun:
         self._majority = ranked[len(hosts) // 2 :]
         self.load.start(self._majority)
         await self._watch(SETTLE_SECONDS)
-        return ranked[: len(hosts) // 2]
+        minority = ranked[: len(hosts) // 2]
+        await self._start_passive_clients(minority)
+        return minority
+
+    async def _start_passive_clients(self, minority: list[Host]) -> None:
+        self._passive = [PassiveClient(self.cluster, host, self._majority[0]) for host in minority]
+        for client in self._passive:
+            client.queue_up()
+        await self._watch(SETTLE_SECONDS)
 
     async def _watch_failover(self) -> None:
         began, term, bound = self.loop.now, self._term(), self.scenario.failover_bound
@@ -151,6 +166,8 @@ class LivenessRun:
         while not is_done() and self.loop.now < end:
             await asyncio.sleep(STEP_SECONDS)
             self.load.check()
+            for client in self._passive:
+                client.check(self.load.failover_ends)
         return is_done()
 
     async def _expect(self, failure: str, seconds: float, is_done: Callable[[], bool]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 FAULTS = (
     "partition",
@@ -15,6 +15,8 @@ FAULTS = (
     "flapping",
     "kill",
 )
+SLOW_SYNC_SECONDS = 3
+"""The longest sync during "slow disks", the only fault that affects every member."""
 FAULT_SECONDS = {3: 15, 10: 15, 40: 40, 70: 20, 200: 6, 600: 4}
 """How long a fault lasts, and how often each duration is drawn."""
 
@@ -44,7 +46,7 @@ class Scenario:
     def draw(cls, seed: int) -> Scenario:
         """Return the scenario of a seed."""
         rng = random.Random(f"liveness {seed}")
-        return cls(
+        scenario = cls(
             size=rng.choice((3, 3, 3, 5)),
             round_trip=rng.choice((0.002, 0.02, 0.08, 0.15, 0.3)),
             sync=rng.choice((0.004, 0.02, 0.1)),
@@ -54,11 +56,21 @@ class Scenario:
             heals=rng.random() < 0.85,
             has_slow_link=rng.random() < 0.3,
         )
+        if rng.random() < 0.1:
+            return replace(scenario, fault="slow disks", hits_leader=False, has_slow_link=False)
+        return scenario
 
     @property
     def request_bound(self) -> float:
         """The longest time that a request may take under a healthy leader."""
-        return 0.5 + 4 * (self.round_trip + self.sync)
+        congestion = SLOW_SYNC_SECONDS if self.fault == "slow disks" else 0
+        return 0.5 + 4 * (self.round_trip + self.sync + congestion)
+
+    @property
+    def notice_bound(self) -> float:
+        """The longest time that a member may keep a client without delivering what is due."""
+        # An idle replica learns within a second that its log has grown, and then waits for three.
+        return (2 if self.fault == "stalled disk" else 4) + self.request_bound
 
     @property
     def failover_bound(self) -> float:

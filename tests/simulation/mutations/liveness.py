@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from coordinator.engines.raft.order import READ_RETRY_MS, RaftOrder
 from coordinator.engines.shared.core.progress import EndQuery
 from coordinator.node.faults.comparison import Comparison
+from coordinator.node.faults.stall import Progress, StallDetector
 from coordinator.state.machine import membership
 from coordinator.wire.peer import ChainAt
 
@@ -32,6 +34,27 @@ def discard_slow_reads(ask_read_index: Any) -> Any:
         if self._replica.now_ms - self._read_sent_ms >= READ_RETRY_MS:
             self._read_context = b""
         return ask_read_index(self)
+
+    return mutant
+
+
+def serve_without_applying(tick: Any) -> Any:
+    """A follower counts as healthy as long as it hears from its leader."""
+
+    def mutant(self: StallDetector, now_ms: int, progress: Progress, **facts: bool) -> None:
+        if not facts["leads"]:
+            progress = replace(progress, applied=progress.committed, is_left_behind=False)
+        tick(self, now_ms, progress, **facts)
+
+    return mutant
+
+
+def resign_when_slow(tick: Any) -> Any:
+    """A leader resigns over a slow write, without evidence that another disk is faster."""
+
+    def mutant(self: StallDetector, now_ms: int, progress: Progress, **facts: bool) -> None:
+        tick(self, now_ms, progress, **facts)
+        self.should_resign = self.log_write.ms > self._limit_ms
 
     return mutant
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from coordinator.state import growth
+from coordinator.wire import features
 from coordinator_sdk.errors import NoSpace
-from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageTake
+from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageSettle, MessageTake
 from coordinator_sdk.protocol.kv import Put, Txn
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.quotas import QuotaPut
@@ -65,6 +66,25 @@ def test_the_room_is_bounded_and_leaves_the_reserve_to_consumers(quota):
     put_until_refused(cluster)
     assert cluster.size - size == pytest.approx(ROOM, abs=2 * len(PAYLOAD))
     assert cluster.do(MessageTake(NS, "g", ANA, 1)).token
+
+
+@pytest.mark.medium
+def test_the_progress_of_consumer_groups_counts_as_messages():
+    cluster, quota, groups = Cluster(), QUOTA // 8, "abcde"
+    cluster.set_quota(quota)
+    for group in groups:
+        cluster.do(ConsumerGroupSet(NS, group, "users.>"))
+    while cluster.size < quota:
+        cluster.do(TopicPublish(NS, f"users.{cluster.size}", b"x"))
+        for group in groups:
+            token = cluster.do(MessageTake(NS, group, ANA, 1)).token
+            cluster.do(MessageSettle(NS, group, ANA, token, done=[0]))
+    cluster.member.machine.format = features.ROOM_BESIDE_GROUPS - 1
+    with pytest.raises(NoSpace):
+        cluster.do(Put(b"a", b"1"))
+    cluster.member.machine.format = features.ROOM_BESIDE_GROUPS
+    put_until_refused(cluster)
+    assert cluster.size - quota == pytest.approx(ROOM, abs=2 * len(PAYLOAD))
 
 
 def test_there_is_no_room_if_keys_take_most_of_the_quota():

@@ -264,6 +264,7 @@ def test_using_a_lease_needs_write_access_to_all_its_keys(format: int):
 
 
 @BOTH_RULE_SETS
+@pytest.mark.threat("access-beyond-a-users-roles")
 def test_a_session_belongs_to_the_user_who_opened_it(format: int):
     """Only the opener and users who may operate sessions can close one or attach keys to it."""
     member = guarded(SteppedMember(format=format))

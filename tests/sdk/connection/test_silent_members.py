@@ -1,0 +1,239 @@
+"""Reports of silent members, from the leader to the SDK: three real members in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from coordinator.app import build_app
+from coordinator.config import Config
+from coordinator.node.clients import time_budget
+from coordinator.node.peers.silence_reports import RELAY_NAME
+from coordinator.server.websocket.connection import WebSocketConnection
+from coordinator_sdk import Client
+from coordinator_sdk._connection import standby
+from coordinator_sdk._connection.websocket import WebSocket
+from coordinator_sdk.protocol.cluster import STALL_DETECTION, STANDBY
+from tests.sdk.connection import slow_members
+from tests.sdk.connection.real_member import Transport
+from tests.simulation.clock import VirtualLoop
+from tests.simulation.cluster import Cluster, Host
+from tests.support.virtual import VirtualCluster
+
+pytestmark = [pytest.mark.medium, pytest.mark.own_authentication]
+
+PEER_DELAY_SECONDS = 0.04
+CLIENT_DELAY_SECONDS = 0.001
+
+
+class Member:
+    """A simulated member whose client connections pause together with it.
+
+    Attributes:
+        reports: The reports that have reached this member.
+    """
+
+    def __init__(self, host: Host) -> None:
+        assert host.node is not None
+        self.host = host
+        self.node = host.node
+        self.url = host.config.advertise_client_urls[0]
+        self.reports: list[list[int]] = []
+        self.node.cluster.silence_reports.listeners[self] = self.reports.append
+        self._serving = build_app(self.node, []).state.serving
+        self.node.on_tick.clear()  # Monitoring would only slow the test down.
+
+    async def accept(self, socket: WebSocket) -> None:
+        assert self.host.life is not None
+        near = Transport(CLIENT_DELAY_SECONDS)
+        near.protocol = socket
+        await self.host.life.start(self._serve(near))
+        socket.connection_made(near)
+        await socket.opened
+
+    async def _serve(self, near: Transport) -> None:
+        far = Transport(CLIENT_DELAY_SECONDS)
+        near.peer, far.peer = far, near
+        slot = self._serving.connection_slots.admit("127.0.0.1", far)
+        far.protocol = WebSocketConnection(self._serving, ("127.0.0.1", 1), slot)
+        far.protocol.connection_made(far)
+
+
+def play(scene: Callable[[list[Member]], Awaitable[None]]) -> None:
+    """Run a scene with three members that have the default timeouts; the first one leads."""
+    clusters: list[Cluster] = []
+
+    async def run(members: list[Any]) -> None:
+        loop = asyncio.get_running_loop()
+        assert isinstance(loop, VirtualLoop)
+        with patch.object(Cluster, "_latency", lambda *_: PEER_DELAY_SECONDS):
+            cluster = Cluster(loop, random.Random(1), size=3)
+        clusters.append(cluster)
+        for port, host in enumerate(cluster.hosts, 1):
+            host.config = replace(
+                host.config,
+                advertise_client_urls=(f"http://127.0.0.1:{port}",),  # No socket is opened.
+                heartbeat_interval=Config().heartbeat_interval,
+                election_timeout=Config().election_timeout,
+            )
+        try:
+            await VirtualCluster(cluster).start()
+            members[:] = map(Member, sorted(cluster.hosts, key=lambda host: not host.is_leading))
+            with patch.object(time_budget, "perf_counter", loop.time):
+                await scene(members)
+            assert cluster.complaints == []
+        finally:
+            for life in cluster.lives:
+                life.bury()
+
+    try:
+        slow_members.play(run)
+    finally:
+        for cluster in clusters:
+            cluster.let_go()
+
+
+async def connect(member: Member, spare: Member) -> Client:
+    """Return a client of a member, once it has a standby at another."""
+    client = await Client(member.url, spare.url, spread="none").connect()
+    await asyncio.sleep(standby.FIRST_SECONDS[1] + 1)
+    assert client._link.standby.endpoint is not None
+    assert client._link.standby.endpoint.url == spare.url
+    return client
+
+
+@pytest.mark.parametrize(
+    ("frozen", "spare", "seconds"), [(1, 0, 2.0), (1, 2, 2.0), (0, 1, 2.5), (0, 2, 2.5)]
+)
+def test_a_writer_and_a_watcher_leave_a_frozen_member(frozen: int, spare: int, seconds: float):
+    async def scene(members: list[Member]) -> None:
+        writer, watcher, bystander = await asyncio.gather(
+            connect(members[frozen], members[spare]),
+            connect(members[frozen], members[spare]),
+            connect(members[3 - frozen - spare], members[spare]),
+        )
+        greeting = bystander._link.hello
+        async with writer, watcher, bystander, watcher.kv.watch("key") as changes:
+            members[frozen].host.pause(60)
+            async with asyncio.timeout(seconds):
+                await writer.kv.put("key", "value")
+                await anext(changes)
+            stored = await bystander.kv.get("key")
+            assert stored is not None
+            assert stored.version == 1
+            assert bystander._link.hello is greeting
+
+    play(scene)
+
+
+def test_each_silence_is_reported_once():
+    async def scene(members: list[Member]) -> None:
+        for count in (1, 2):
+            members[2].host.pause(5)
+            await asyncio.sleep(10)
+            assert members[0].reports == members[1].reports == [[members[2].node.member_id]] * count
+        assert members[2].reports == []
+
+    play(scene)
+
+
+@pytest.mark.parametrize(
+    "pauses", [(1.5, 1.5, 1.9), (1.9, 1.5, 1.5), (5, 5.2, 5.6), (0, 0.5, 0), (0.8, 0, 0)]
+)
+def test_a_pause_of_the_whole_cluster_or_a_short_stall_is_not_reported(pauses: tuple[float, ...]):
+    async def scene(members: list[Member]) -> None:
+        await asyncio.sleep(2)
+        for member, seconds in zip(members, pauses, strict=True):
+            member.host.pause(seconds)
+        await asyncio.sleep(10)
+        assert not any(member.reports for member in members)
+
+    play(scene)
+
+
+def test_a_client_stays_if_its_member_is_back_when_the_report_arrives():
+    async def scene(members: list[Member]) -> None:
+        async with await connect(members[1], members[2]) as client:
+            greeting = client._link.hello
+            members[1].host.pause(1.0)
+            await asyncio.sleep(5)
+            assert members[2].reports
+            assert client.connected
+            assert client._link.hello is greeting
+
+    play(scene)
+
+
+@pytest.mark.parametrize("older", ["client", "member"])
+def test_without_support_for_reports_a_client_fails_over_by_its_timeouts(
+    older: str, monkeypatch: pytest.MonkeyPatch
+):
+    async def scene(members: list[Member]) -> None:
+        if older == "client":
+            monkeypatch.setattr(standby, "SILENT_MEMBERS", STANDBY)
+        else:
+            del members[2].node.cluster.relay.receivers[RELAY_NAME]
+        async with await connect(members[1], members[2]) as client:
+            members[1].host.pause(60)
+            await asyncio.sleep(3)
+            assert client.endpoint == members[1].url
+            await client.kv.put("key", "value")
+            assert client.endpoint == members[2].url
+
+    play(scene)
+
+
+def test_a_standby_gets_no_reports_once_it_is_promoted_or_closed():
+    async def scene(members: list[Member]) -> None:
+        listeners = members[2].node.cluster.silence_reports.listeners
+        listeners.clear()
+        closed, promoted = await asyncio.gather(*(connect(*members[1:]) for _ in range(2)))
+        assert len(listeners) == 2
+        await closed.close()
+        members[1].host.pause(60)
+        async with promoted:
+            await promoted.kv.put("key", "value")
+            assert not listeners
+
+    play(scene)
+
+
+@pytest.mark.parametrize(("seconds", "ttl"), [(6, 10), (20, 10), (20, 18)])
+def test_writers_keep_their_members_and_leases_while_all_disks_hang(seconds: int, ttl: int):
+    async def scene(members: list[Member]) -> None:
+        async with await connect(members[1], members[2]) as client:
+            greeting = client._link.hello
+            async with client.leases.grant(ttl) as lease:
+                for member in members:
+                    member.host.disk.stalled_until = asyncio.get_running_loop().time() + seconds
+                await client.kv.put("key", "value", lease=lease.id)
+                assert lease.state == "connected"
+                assert client._link.hello is greeting
+
+    play(scene)
+
+
+@pytest.mark.parametrize("fault", ["older member", "no renewals"])
+def test_a_slow_call_moves_a_holder_unless_its_member_is_known_to_serve(fault: str):
+    async def scene(members: list[Member]) -> None:
+        async with await connect(members[1], members[2]) as client:
+            greeting = client._link.hello
+            assert greeting is not None
+            await client.leases.grant(60)
+            if fault == "older member":
+                greeting.features.remove(STALL_DETECTION)
+                for member in members:
+                    member.host.disk.stalled_until = asyncio.get_running_loop().time() + 5.5
+            else:
+                del members[2].node.cluster.relay.receivers[RELAY_NAME]
+                members[1].host.pause(5.5)
+            await client.kv.put("key", "value")
+            assert client.endpoint == members[2].url
+
+    play(scene)
