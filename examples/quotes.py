@@ -10,7 +10,7 @@ the current listeners and are not stored.
 import asyncio
 import random
 
-from coordinator_sdk import Client, Question
+from coordinator_sdk import Client, CoordinatorError, Question
 
 prices = {"honey": 9.0, "bread": 3.5}
 
@@ -26,7 +26,10 @@ async def change_prices(client: Client) -> None:
         await asyncio.sleep(1)
         item = random.choice(list(prices))
         prices[item] *= random.uniform(0.95, 1.05)
-        await client.topics.signal(f"quote.{item}", f"{prices[item]:.2f}")
+        try:
+            await client.topics.signal(f"quote.{item}", f"{prices[item]:.2f}")
+        except CoordinatorError as error:  # For example, the cluster is unreachable.
+            print(f"could not signal the price of {item}: {error}", flush=True)
 
 
 async def main() -> None:

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "coordinator-sdk";
+import { connect, hasCode } from "coordinator-sdk";
 import { Agent, WebSocket } from "undici";
 
 const PAUSE_MS = 300;
@@ -39,11 +39,24 @@ async function post(service, order, lock) {
   }
 }
 
+/** Places an order under its cart's lock, and starts over if an outage interrupts that. */
+async function place(order) {
+  for (;;) {
+    try {
+      return await client.locks.request(`carts/${order.id}`, async (lock) => {
+        for (const service of ["orders", "invoices", "shipping"]) await post(service, order, lock);
+      });
+    } catch (error) {
+      if (!error.retryable && !hasCode(error, "lock_lost", "session_lost", "outcome_unknown")) throw error;
+      console.error(`ERROR checkout: starting ${order.id} over: ${error.message}`);
+      await sleep(PAUSE_MS);
+    }
+  }
+}
+
 for (;;) {
   const order = { id: randomUUID(), item: "tea" };
-  await client.locks.request(`carts/${order.id}`, async (lock) => {
-    for (const service of ["orders", "invoices", "shipping"]) await post(service, order, lock);
-  });
+  await place(order);
   console.log(`placed ${order.id}`);
   await sleep(PAUSE_MS);
 }
