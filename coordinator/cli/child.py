@@ -107,7 +107,7 @@ class Child:
         Raises:
             CommandError: It cannot be started.
         """
-        has_group = "stdin" in pipes or not sys.stdin.isatty()
+        has_group = "stdin" in pipes or sys.stdin is None or not sys.stdin.isatty()
         process = await spawn(command, environment, process_group=0 if has_group else None, **pipes)
         return cls(process, has_group)
 

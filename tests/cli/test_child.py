@@ -95,6 +95,21 @@ def test_on_lost_ignore_outlives_a_killed_coordctl(ctl: Ctl) -> None:
     running.shows("done")
 
 
+@pytest.mark.parametrize("verb", ["lock", "elect", "once"])
+def test_a_command_runs_without_standard_input(ctl: Ctl, verb: str) -> None:
+    """Some supervisors close it, instead of connecting it to /dev/null."""
+    command = ctl.command(verb, "no-input", "--", "echo", "works")
+    done = subprocess.run(
+        ["sh", "-c", 'exec "$@" <&-', "sh", *command],
+        env=environment(ctl.endpoint),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    assert "works" in done.stdout
+
+
 def test_a_grandchild_may_clean_up_after_its_parent_has_died(ctl: Ctl) -> None:
     """It gets SIGTERM, and all of --kill-after."""
     cleanup = "lambda *_: (print('cleans', flush=True), sys.stdin.read(), sys.exit('cleaned'))"
