@@ -19,6 +19,7 @@ from typing import Any, NoReturn, Self, TypedDict
 from coordinator.cli import examples, prompt
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.help import GLOBAL_FLAGS, HelpfulParser
+from coordinator.cli.usage import check_count
 from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, Client, _internal
 from coordinator_sdk._workers.registry import DEFAULT_GRACE
@@ -43,7 +44,7 @@ class Parser(HelpfulParser):
     Flags and arguments may be mixed in any order; what follows ``--`` are arguments only.
     Arguments end up in ``args``; ``dashed`` is the number of arguments before ``--``, or None
     without ``--``. ``command_name`` is the command without the program, such as ``lock ls``, and
-    ``given_flags`` has the long flags that follow it.
+    ``given_flags`` has the long flags that follow it. ``usage_line`` is the usage of the command.
 
     Attributes:
         is_raw: Whether flags are left unparsed, for a command that runs another one.
@@ -98,6 +99,7 @@ class Parser(HelpfulParser):
         if self.is_raw and words[:1] not in (["-h"], ["--help"]):
             parsed, _ = super().parse_known_args([], namespace)
             parsed.args, parsed.dashed = words, None
+            parsed.usage_line = self.usage
             return parsed, []
         flags, after, dashed = words, [], "--" in words
         if dashed:
@@ -106,6 +108,7 @@ class Parser(HelpfulParser):
         flags = self._normalize_switches(flags)
         parsed, rest = super().parse_known_args(flags, namespace)
         parsed.command_name = self.prog.partition(" ")[2]
+        parsed.usage_line = self.usage
         parsed.given_flags = {word.partition("=")[0] for word in flags if word.startswith("--")}
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
@@ -253,7 +256,7 @@ class CommandSet:
         Args:
             name: Its name.
             run: The coroutine function that implements it.
-            usage: Its arguments, for the help.
+            usage: Its arguments, required ones first, for the help and for usage errors.
             summary: What it does, in one line.
             text_args: How many leading arguments must be UTF-8; the others may be any bytes. By
                 default, all.
@@ -427,7 +430,7 @@ def is_serializable(flags: argparse.Namespace) -> bool:
     """Parse ``--consistency``."""
     consistency: str = flags.consistency
     if consistency not in ("l", "s"):
-        raise CommandError(f'unknown consistency flag "{consistency}"', UNSUPPORTED)
+        raise CommandError(f"--consistency: must be l or s, not {consistency!r}", UNSUPPORTED)
     return consistency == "s"
 
 
@@ -518,17 +521,16 @@ class Context:
         if self.prompt_user and getattr(self.flags, "connects", True):
             password = prompt.ask("Password: ", sys.stderr)
             if not password:
-                raise UsageError("empty password")
+                raise UsageError(f"no password was entered for user {self.prompt_user!r}")
             self.credential = Password(self.prompt_user, password)
 
-    def arguments(self, least: int, most: int | None, complaint: str) -> list[str]:
-        """Return the positional arguments, after checking their number."""
-        if len(self.args) < least or (most is not None and len(self.args) > most):
-            raise UsageError(complaint)
+    def arguments(self, least: int, most: int | None, advice: str = "") -> list[str]:
+        """Return the positional arguments, after checking their number with `check_count`."""
+        check_count(self.flags, self.args, least, most, advice)
         return self.args
 
-    def arguments_and_command(self, count: int, complaint: str) -> list[str]:
+    def arguments_and_command(self, count: int) -> list[str]:
         """Return the positional arguments, which must be ``count`` words and then a command."""
-        if self.dashed not in (None, count):
-            raise UsageError(complaint)
-        return self.arguments(count + 1, None, complaint)
+        if self.dashed is not None:
+            check_count(self.flags, self.args[: self.dashed], count, count)
+        return self.arguments(count + 1, None)

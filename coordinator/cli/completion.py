@@ -43,7 +43,7 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     from coordinator.cli.errors import UsageError
 
     async def run(context: Context) -> None:
-        [shell] = context.arguments(1, 1, f"completion takes one of {', '.join(SHELLS)}")
+        [shell] = context.arguments(1, 1)
         if shell not in SHELLS:
             raise UsageError(f"completion: {shell!r} is not one of {', '.join(SHELLS)}")
         output.write(script(shell, build()).encode())

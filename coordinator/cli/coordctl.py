@@ -123,8 +123,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         context.prepare()
         return asyncio.run(_perform(context)) or 0
     except CommandError as error:
-        hint = _usage_hint(context) if context and isinstance(error, UsageError) else ""
-        return _fail(str(error), error.status, words, hint)
+        if context and isinstance(error, UsageError):
+            usage_line = context.flags.usage_line
+            return _fail(str(error), error.status, words, _usage_hint(context), usage_line)
+        return _fail(str(error), error.status, words)
     except ConnectFailed as error:
         return _fail(errors.message_of(error), BAD_CONNECTION, words)
     except (CoordinatorError, StorageError) as error:
@@ -188,11 +190,13 @@ def _usage_hint(context: Context) -> str:
     return "\n".join([*shown, quoting, f"See `{program} --help`."])
 
 
-def _fail(message: str, status: int, words: list[str], hint: str = "") -> int:
-    """Print an error; its hint only on a terminal, because scripts compare etcdctl's texts."""
+def _fail(message: str, status: int, words: list[str], hint: str = "", usage_line: str = "") -> int:
+    """Print an error and any usage line; the hint only on a terminal, to keep logs short."""
     if "--debug" in words:
         output.notify(traceback.format_exc().rstrip())
     output.notify(f"Error: {' '.join(message.split())}")
+    if usage_line:
+        output.notify(f"Usage: {usage_line.rstrip()}")
     if sys.stderr.isatty():
         for line in hint.splitlines():
             output.notify(line)

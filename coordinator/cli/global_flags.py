@@ -6,7 +6,7 @@ import argparse
 import os
 from typing import TYPE_CHECKING, Any
 
-from coordinator.cli.command import ALL_FORMATS, DEFAULT_ADDRESS, TRUE, Context
+from coordinator.cli.command import DEFAULT_ADDRESS, TRUE, Context
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, ApiKey, InvalidRequest, Password, Token
@@ -31,10 +31,8 @@ def context_of(parsed: argparse.Namespace) -> Context:
     formats = parsed.formats
     if write_out not in formats:
         supported = " or ".join((", ".join(formats[:-1]), formats[-1]))
-        problem = f"{write_out!r} is an unsupported output format"
-        if write_out in ALL_FORMATS:
-            problem = f"{write_out} not supported as output format here"
-        raise CommandError(f"--write-out: {problem}; use {supported}", UNSUPPORTED)
+        problem = f"this command cannot print {write_out!r}; use {supported}"
+        raise CommandError(f"--write-out: {problem}", UNSUPPORTED)
     addresses = settings.text("endpoints")
     try:
         tls = tls_of(settings)

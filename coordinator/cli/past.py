@@ -39,9 +39,7 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
 
 async def at(context: Context, parser: Parser) -> int | None:
     """Run a listing as of a revision or a time."""
-    words = context.args
-    if len(words) < 2:
-        raise UsageError(f"at needs a revision or a time, and a command: {USAGE}")
+    words = context.arguments(2, None)
     parsed, _ = parser.parse_known_args(words[1:], _globals(context.flags))
     if not getattr(parsed, "reads_past", False):
         raise UsageError(
@@ -53,6 +51,7 @@ async def at(context: Context, parser: Parser) -> int | None:
     if context.srv_domain:
         inner.endpoints = context.endpoints
     inner.revision = await _revision(inner, words[0])
+    context.flags.usage_line = parsed.usage_line  # Further errors concern the inner command.
     ignored_flags.warn(inner)
     status: int | None = await parsed.run(inner)
     return status

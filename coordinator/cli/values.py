@@ -18,6 +18,7 @@ _UNIT_SECONDS = {
     "h": 3600.0,
     "d": 86_400.0,
 }
+_ID_MAX = (1 << 63) - 1
 _SECONDS_MAX = 1e13
 """Longer than any real duration, and short enough for a `timedelta` and for 64-bit milliseconds."""
 
@@ -69,28 +70,16 @@ def pairs(words: list[str]) -> dict[str, str]:
     return values
 
 
-def integer_argument(text: str, complaint: str) -> int:
-    """Parse a positional argument as an integer; ``complaint`` begins the error message."""
+def integer_argument(text: str, name: str) -> int:
+    """Parse a positional argument as an integer; ``name`` begins the error message."""
     try:
         return integer(text)
     except argparse.ArgumentTypeError as error:
-        raise UsageError(f"{complaint}: {error}") from None
+        raise UsageError(f"{name}: {error}") from None
 
 
-def hexadecimal(text: str, complaint: str, parser: str = "ParseInt") -> int:
-    """Parse a hexadecimal id, with etcdctl's error message.
-
-    Args:
-        text: Up to 16 hexadecimal digits.
-        complaint: The start of the error message, such as ``bad lease ID``.
-        parser: The Go function that etcdctl names in the message.
-    """
-    try:
-        number = int(text, 16)
-    except ValueError:
-        number = -1
-    if not re.fullmatch(r"[0-9a-fA-F]+", text) or not 0 <= number < 1 << 63:
-        reason = "value out of range" if number >= 0 else "invalid syntax"
-        parsing = f'strconv.{parser}: parsing "{text}": {reason}'
-        raise UsageError(f"{complaint} ({parsing}), expecting ID in Hex")
-    return number
+def hexadecimal(text: str, name: str) -> int:
+    """Parse a hexadecimal ID; ``name`` is its argument or flag, for the error message."""
+    if not re.fullmatch(r"[0-9a-fA-F]+", text) or int(text, 16) > _ID_MAX:
+        raise UsageError(f"{name}: {text!r} is not a hexadecimal number from 0 to {_ID_MAX:x}")
+    return int(text, 16)

@@ -65,7 +65,7 @@ def test_a_transaction_is_read_from_standard_input(ctl: Ctl) -> None:
     assert ctl.ok("txn", stdin=text) == "SUCCESS\n\nOK\n\nt\n2\n"
     assert ctl.ok("txn", stdin=text) == "FAILURE\n\nt\n2\n"
     done = ctl.run("txn", stdin="nonsense\n\n")
-    assert (done.returncode, done.stderr) == (3, "Error: malformed comparison: nonsense\n")
+    assert (done.returncode, done.stdout, "`nonsense`" in done.stderr) == (3, "", True)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -147,7 +147,7 @@ def test_interactive_watch_follows_every_typed_watch(ctl: Ctl) -> None:
     assert watching.process.stdin is not None
     watching.process.stdin.write(b"nonsense\nwatch typed/ --prefix\n")
     watching.process.stdin.flush()
-    watching.shows("only support watch")
+    watching.shows("'nonsense'")
 
     def seen() -> bool:
         ctl.ok("put", "typed/a", "1")
@@ -706,9 +706,9 @@ def test_a_voter_is_added_on_request(ctl: Ctl) -> None:
     """member add --learner=false adds a voter, which cannot be promoted."""
     url = f"--peer-urls=http://127.0.0.1:{free_port()}"
     done = ctl.run("member", "add", "x", url, "--learner=false", "--promote")
-    assert (done.returncode, done.stderr) == (
+    assert (done.returncode, done.stderr.splitlines()[0]) == (
         128,
-        "Error: --promote: only a learner can be promoted; add --learner\n",
+        "Error: --promote: only a learner can be promoted; add --learner",
     )
 
 
@@ -724,18 +724,14 @@ def test_move_leader_accepts_only_voters(ctl: Ctl) -> None:
 @pytest.mark.parametrize(
     ("args", "status", "text"),
     [
-        (("member", "add"), 128, "member name not provided"),
-        (("member", "add", "x"), 128, "member peer urls not provided"),
-        (
-            ("member", "add", "x", "http://a:1"),
-            128,
-            "too many arguments, did you mean --peer-urls=http://a:1",
-        ),
-        (("member", "add", "x", "--peer-urls=a:1"), 1, "URL scheme must be http"),
-        (("member", "remove"), 128, "member ID is not provided"),
-        (("member", "update", "zz"), 128, 'strconv.ParseUint: parsing "zz": invalid syntax'),
-        (("member", "update", "1"), 128, "member peer urls not provided"),
-        (("move-leader",), 128, "move-leader command needs 1 argument"),
+        (("member", "add"), 128, "<name>"),
+        (("member", "add", "x"), 128, "--peer-urls"),
+        (("member", "add", "x", "http://a:1"), 128, "--peer-urls"),
+        (("member", "add", "x", "--peer-urls=a:1"), 1, "'a:1'"),
+        (("member", "remove"), 128, "<id>"),
+        (("member", "update", "zz"), 128, "'zz'"),
+        (("member", "update", "1"), 128, "--peer-urls"),
+        (("move-leader",), 128, "<id>"),
     ],
 )
 def test_bad_arguments_of_member_commands_are_rejected(
@@ -744,7 +740,7 @@ def test_bad_arguments_of_member_commands_are_rejected(
     """Member commands report missing or invalid arguments before anything is sent."""
     done = ctl.run(*args)
     assert (done.returncode, done.stdout) == (status, "")
-    assert text in done.stderr
+    assert text in done.stderr.splitlines()[0]
 
 
 def test_a_topic_that_went_back_is_not_blamed_on_retention() -> None:

@@ -55,7 +55,6 @@ def test_discovery_errors_are_one_line(ctl: Ctl) -> None:
             "does not have the form http://HOST:PORT/v1/disc",
         ),
         (("status", "0" * 32), "there is no discovery token"),
-        (("status",), "discovery status takes the URL of a token"),
     ):
         done = ctl.run("discovery", *args)
         assert done.returncode != 0

@@ -146,12 +146,13 @@ def test_a_backup_under_load_restores(tmp_path: Path) -> None:
 
 
 def refusal(capsys: pytest.CaptureFixture[str], *args: str) -> tuple[int, str]:
-    """Run coordctl in this process; gives its exit code and the one line that it says."""
+    """Run coordctl in this process; gives its exit code and its one line of error."""
     status = coordctl.main(args)
     output = capsys.readouterr()
     assert output.out == ""
-    assert output.err.count("\n") == 1, output.err
-    return status, output.err
+    error = output.err.partition("Usage: coordctl ")[0]
+    assert error.count("\n") == 1, output.err
+    return status, error
 
 
 def test_a_damaged_backup_is_rejected(

@@ -209,8 +209,8 @@ def test_keys_and_payloads_are_any_bytes() -> None:
 def test_ids_are_hexadecimal(text: str) -> None:
     """An id is up to 16 hexadecimal digits of a positive number."""
     assert hexadecimal("7fffffffffffffff", "bad") == (1 << 63) - 1
-    with pytest.raises(CommandError, match="expecting ID in Hex") as refusal:
-        hexadecimal(text, "bad lease ID")
+    with pytest.raises(CommandError, match="--lease") as refusal:
+        hexadecimal(text, "--lease")
     assert refusal.value.status == 128
 
 
@@ -328,7 +328,7 @@ def test_txn_operations_are_parsed() -> None:
     assert txn.op_of("get a --prefix") == Range(b"a", b"b")
     assert txn.op_of("del a b --prev-kv") == Delete(b"a", b"b", True)
     for line in ("frobnicate a", "put a", "get", "put a b --bogus"):
-        with pytest.raises(CommandError, match="invalid txn request") as refusal:
+        with pytest.raises(CommandError, match=line) as refusal:
             txn.op_of(line)
         assert refusal.value.status == 3
 
@@ -415,7 +415,7 @@ def test_an_unknown_command_gets_a_short_hint(
 def test_a_usage_error_names_the_command(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     """Commands that share an implementation report their own names."""
     assert main([*command.split(), "a", "b"]) == errors.BAD_ARGUMENTS
-    assert capsys.readouterr().err.startswith(f"Error: {command} takes ")
+    assert f"\nUsage: coordctl {command} " in capsys.readouterr().err
 
 
 def test_json_leaves_out_what_is_empty() -> None:

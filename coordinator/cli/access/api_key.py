@@ -31,7 +31,7 @@ def add(command_set: CommandSet) -> None:
 
 async def create(context: Context) -> None:
     """Create an API key; print the secret to standard output, and its id to standard error."""
-    [name] = context.arguments(1, 1, "api-key create takes a user name")
+    [name] = context.arguments(1, 1)
     flags = context.flags
     if flags.ttl is not None and flags.ttl <= 0:
         raise UsageError("--ttl: must be positive")
@@ -48,11 +48,11 @@ async def create(context: Context) -> None:
 
 async def revoke(context: Context) -> None:
     """Revoke an API key."""
-    [text] = context.arguments(1, 1, "api-key revoke takes the ID of an API key")
+    [text] = context.arguments(1, 1)
     full_key = KEY_TEXT.fullmatch(text)
     if full_key is None and text.startswith("ck_"):
         raise CommandError("not an API key: expected 16 hexadecimal digits after ck_")
-    key = hexadecimal(full_key[1] if full_key else text, "bad API key ID")
+    key = hexadecimal(full_key[1] if full_key else text, "<id>")
     async with context.client() as client:
         await client.auth.revoke_key(key)
     output.answer(context, {"id": f"{key:016x}"}, f"API key {key:016x} revoked")
@@ -60,7 +60,7 @@ async def revoke(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the keys of a user, or of all users."""
-    args = context.arguments(0, 1, "api-key list takes an optional user name")
+    args = context.arguments(0, 1)
     async with context.client() as client:
         keys = await client.auth.keys(args[0] if args else "")
     rows = [

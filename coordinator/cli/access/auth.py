@@ -16,27 +16,29 @@ if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
 
 GENERATED_BYTES = 18
-_NO_ARGUMENTS = "auth {} command does not accept any arguments"
 
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("auth", "enable or disable authentication, and log in")
+    group = command_set.group("auth", "control whether clients must log in, and obtain tokens")
     parser = group.command("init", init, "", "create the user root and enable authentication")
     parser.add_argument("--generate", action="store_true", help="generate a password and print it")
     user.add_interactive(parser)
-    parser.set_defaults(prompts=_ask_for_root)
+    parser.set_defaults(prompts=_ask_for_root, hides_args=True)
     group.command("enable", enable, "", "enable authentication")
     group.command(
         "disable", disable, "", "disable authentication, which gives every client full access"
     )
     group.command("status", status, "", "show whether authentication is enabled")
-    group.command("login", login, "", "log in and print a token that other programs can use")
+    parser = group.command(
+        "login", login, "", "log in and print a token that other programs can use"
+    )
+    parser.set_defaults(hides_args=True)
     group.command("whoami", whoami, "", "show the current user and its roles")
 
 
 def _ask_for_root(context: Context) -> None:
-    context.arguments(0, 0, _NO_ARGUMENTS.format("init"))
+    context.arguments(0, 0)
     flags = context.flags
     if flags.generate:
         flags.new_password = secrets.token_urlsafe(GENERATED_BYTES)
@@ -58,7 +60,7 @@ async def init(context: Context) -> None:
 
 async def enable(context: Context) -> None:
     """Turn authentication on; root gets its role if it has none, as with etcdctl."""
-    context.arguments(0, 0, _NO_ARGUMENTS.format("enable"))
+    context.arguments(0, 0)
     async with context.client() as client:
         try:
             await client.auth.enable()
@@ -74,7 +76,7 @@ async def enable(context: Context) -> None:
 
 async def disable(context: Context) -> None:
     """Turn authentication off."""
-    context.arguments(0, 0, _NO_ARGUMENTS.format("disable"))
+    context.arguments(0, 0)
     async with context.client() as client:
         await client.auth.disable()
     output.say("Authentication Disabled")
@@ -82,7 +84,7 @@ async def disable(context: Context) -> None:
 
 async def status(context: Context) -> None:
     """Show whether authentication is on."""
-    context.arguments(0, 0, _NO_ARGUMENTS.format("status"))
+    context.arguments(0, 0)
     async with context.client() as client:
         result = await client.auth.status()
         enabled, revision = result.enabled, result.auth_revision
@@ -92,7 +94,7 @@ async def status(context: Context) -> None:
 
 async def login(context: Context) -> None:
     """Log in and print the token; its user and expiry go to standard error."""
-    context.arguments(0, 0, _NO_ARGUMENTS.format("login"))
+    context.arguments(0, 0)
     if context.credential is None:
         raise UsageError("auth login requires --user")
     async with context.client() as client:
@@ -109,7 +111,7 @@ async def login(context: Context) -> None:
 
 async def whoami(context: Context) -> None:
     """Show the user, roles and permissions that the cluster gives the caller."""
-    context.arguments(0, 0, _NO_ARGUMENTS.format("whoami"))
+    context.arguments(0, 0)
     async with context.client() as client:
         identity = await client.auth.whoami()
     if context.is_json:

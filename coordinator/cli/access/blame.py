@@ -38,7 +38,7 @@ def add(command_set: CommandSet) -> None:
 
 async def blame(context: Context) -> None:
     """Print the changes of a key or object, with who made them."""
-    words = context.arguments(1, 2, "blame takes a key, or a kind and a name")
+    words = context.arguments(1, 2)
     flags = context.flags
     query = {"limit": flags.limit, "before": flags.before}
     if len(words) == 2:

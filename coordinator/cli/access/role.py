@@ -8,6 +8,7 @@ from coordinator.cli import output
 from coordinator.cli.errors import UsageError
 from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.keys import kv
+from coordinator.cli.usage import conflict
 from coordinator.state.permissions.commands import explain_useless
 from coordinator_sdk.auth import ACCESS
 from coordinator_sdk.protocol.auth import (
@@ -50,7 +51,7 @@ def add(command_set: CommandSet) -> None:
     for parser in (grant, revoke):
         parser.add_argument("--prefix", action="store_true", help="all keys with this prefix")
         parser.add_argument(
-            "--from-key", action="store_true", help="all keys greater than or equal to this key"
+            "--from-key", action="store_true", help="this key and all that sort after it"
         )
         parser.epilog = EPILOG
         parser.formatter_class = EpilogFormatter
@@ -58,7 +59,7 @@ def add(command_set: CommandSet) -> None:
 
 async def add_role(context: Context) -> None:
     """Add a role."""
-    [name] = context.arguments(1, 1, "role add command requires role name as its argument")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         await client.auth.add_role(name)
         output.confirm(context, client, f"Role {name} created")
@@ -66,7 +67,7 @@ async def add_role(context: Context) -> None:
 
 async def delete(context: Context) -> None:
     """Delete a role."""
-    [name] = context.arguments(1, 1, "role delete command requires role name as its argument")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         await client.auth.delete_role(name)
         output.confirm(context, client, f"Role {name} deleted")
@@ -74,7 +75,7 @@ async def delete(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the roles."""
-    context.arguments(0, 0, "role list command requires no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         roles = await client.auth.roles()
         output.confirm(context, client, *roles, roles=roles)
@@ -85,7 +86,7 @@ async def list_all(context: Context) -> None:
 
 async def get(context: Context) -> None:
     """Show the permissions of a role."""
-    [name] = context.arguments(1, 1, "role get command requires role name as its argument")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         await show(context, client, name)
 
@@ -136,10 +137,7 @@ def _line(permission: KeyPermission) -> bytes:
 
 async def grant_permission(context: Context) -> None:
     """Grant a permission to a role."""
-    complaint = (
-        "role grant command requires role name, permission type, and key [endkey] as its argument"
-    )
-    args = context.arguments(2, None, complaint)
+    args = context.arguments(2, None)
     if ":" in args[1]:
         namespace, name = _namespace_and_name(context, args[1], args[2:])
         async with context.client() as client:
@@ -148,10 +146,10 @@ async def grant_permission(context: Context) -> None:
         if reason := explain_useless(DomainPermission(args[1], namespace, name)):
             output.notify(f"Warning: {reason}")
         return
-    context.arguments(3, None, complaint)
+    context.arguments(3, None)
     access = args[1].lower()
     if access not in ACCESS:
-        raise UsageError(f"invalid permission type: {args[1]}")
+        raise UsageError(f"{args[1]!r} is not read, write, readwrite or an action")
     key, end = _range(context, args[2:])
     async with context.client() as client:
         await client.auth.allow_keys(args[0], access, key, range_end=end)
@@ -160,11 +158,7 @@ async def grant_permission(context: Context) -> None:
 
 async def revoke_permission(context: Context) -> None:
     """Revoke a permission of a role."""
-    args = context.arguments(
-        2,
-        None,
-        "role revoke-permission command requires role name and key [endkey] as its argument",
-    )
+    args = context.arguments(2, None)
     if _is_action(args[1]):
         namespace, name = _namespace_and_name(context, args[1], args[2:])
         line = f"Permission {args[1]} on {name} in {namespace} is revoked from role {args[0]}"
@@ -208,7 +202,7 @@ def _range(context: Context, keys: list[str]) -> tuple[bytes, bytes]:
     """Parse the key range of a permission; an empty key means all keys."""
     prefix, from_key = context.flags.prefix, context.flags.from_key
     if prefix and from_key and (len(keys) == 1 or not keys[0]):
-        raise UsageError("--from-key and --prefix flags are mutually exclusive")
+        raise conflict("--prefix", "--from-key")
     if not keys[0]:
         return b"\0", b"\0" if prefix or from_key else b""
     key = kv.encode(keys[0])
@@ -216,5 +210,5 @@ def _range(context: Context, keys: list[str]) -> tuple[bytes, bytes]:
         return key, prefix_end(key) if prefix else b"\0" if from_key else b""
     for flag, is_set in (("--prefix", prefix), ("--from-key", from_key)):
         if is_set:
-            raise UsageError(f"unexpected endkey argument with {flag} flag")
+            raise conflict(flag, "[range_end]")
     return key, kv.encode(keys[1])

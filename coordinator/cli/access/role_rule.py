@@ -10,7 +10,6 @@ if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
 
 USAGE = "<role> <issuer> <pattern>"
-_NEEDS = "role-rule {} takes a role, an issuer and a pattern"
 
 
 def add(command_set: CommandSet) -> None:
@@ -25,7 +24,7 @@ def add(command_set: CommandSet) -> None:
 
 async def add_rule(context: Context) -> None:
     """Add a rule."""
-    role, issuer, pattern = context.arguments(3, 3, _NEEDS.format("add"))
+    role, issuer, pattern = context.arguments(3, 3)
     async with context.client() as client:
         await client.auth.add_role_rule(role, issuer, pattern)
         output.confirm(context, client, f"Role {role} is granted to {pattern} of issuer {issuer}")
@@ -33,7 +32,7 @@ async def add_rule(context: Context) -> None:
 
 async def delete(context: Context) -> None:
     """Delete a rule."""
-    role, issuer, pattern = context.arguments(3, 3, _NEEDS.format("delete"))
+    role, issuer, pattern = context.arguments(3, 3)
     async with context.client() as client:
         await client.auth.delete_role_rule(role, issuer, pattern)
         output.confirm(context, client, f"Role {role} is revoked from {pattern} of issuer {issuer}")
@@ -41,7 +40,7 @@ async def delete(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the rules."""
-    context.arguments(0, 0, "role-rule list takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         rules = await client.auth.role_rules()
     rows = [(rule.role, rule.issuer, rule.pattern) for rule in rules]

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output, prompt
 from coordinator.cli.access import role
 from coordinator.cli.errors import UsageError
+from coordinator.cli.usage import missing
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -38,9 +39,11 @@ def add(command_set: CommandSet) -> None:
     group.command("list", list_all, "", "list the users")
     change = group.command("passwd", passwd, "<name>", "change a password")
     add_interactive(change)
-    change.set_defaults(prompts=_ask_for_change)
-    group.command("grant-role", grant_role, "<name> <role>", "grant a role to a user")
-    group.command("revoke-role", revoke_role, "<name> <role>", "revoke a role from a user")
+    change.set_defaults(prompts=_ask_for_change, hides_args=True)
+    group.command(
+        "grant-role", grant_role, "<name> <role>", "give a user the permissions of a role"
+    )
+    group.command("revoke-role", revoke_role, "<name> <role>", "remove one of a user's roles")
 
 
 def add_interactive(parser: Parser) -> None:
@@ -57,32 +60,32 @@ def new_password(name: str, interactive: bool) -> str:
     """Read a new password for a user: by prompting twice if ``interactive``, else as one line."""
     password = prompt.ask(f"Password of {name}: ") if interactive else prompt.read_line()
     if not password:
-        raise UsageError("empty password")
+        raise UsageError(f"no password was entered for user {name!r}")
     if interactive:
         again = prompt.ask(f"Type password of {name} again for confirmation: ")
         if not again:
             advice = "type it twice, or give it as one line with --no-interactive"
             raise UsageError(f"the password confirmation is empty: {advice}")
         if again != password:
-            raise UsageError("given passwords are different")
+            raise UsageError("the password and its confirmation do not match")
     return password
 
 
 def _ask_for_new(context: Context) -> None:
     flags = context.flags
-    [name] = context.arguments(1, 1, "user add command requires user name as its argument")
+    [name] = context.arguments(1, 1)
     password = flags.new_user_password
     if not flags.no_password and not password:
         name, colon, password = name.partition(":")
         if colon and not name:
-            raise UsageError("empty user name is not allowed")
+            raise missing("<name>", "write it before the colon")
         if not colon:
             password = new_password(name, flags.interactive)
     flags.name, flags.new_password = name, "" if flags.no_password else password
 
 
 def _ask_for_change(context: Context) -> None:
-    [name] = context.arguments(1, 1, "user passwd command requires user name as its argument")
+    [name] = context.arguments(1, 1)
     context.flags.new_password = new_password(name, context.flags.interactive)
 
 
@@ -101,7 +104,7 @@ async def add_user(context: Context) -> None:
 
 async def delete(context: Context) -> None:
     """Delete a user."""
-    [name] = context.arguments(1, 1, "user delete command requires user name as its argument")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         await client.auth.delete_user(name)
         output.confirm(context, client, f"User {name} deleted")
@@ -109,7 +112,7 @@ async def delete(context: Context) -> None:
 
 async def get(context: Context) -> None:
     """Show the roles of a user."""
-    [name] = context.arguments(1, 1, "user get command requires user name as its argument")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         user = await client.auth.user(name)
         if context.flags.detail:
@@ -128,7 +131,7 @@ def lines(name: str, roles: Iterable[str]) -> tuple[str, str]:
 
 async def list_all(context: Context) -> None:
     """List the users."""
-    context.arguments(0, 0, "user list command requires no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         users = await client.auth.users()
         output.confirm(context, client, *users, users=users)
@@ -143,9 +146,7 @@ async def passwd(context: Context) -> None:
 
 async def grant_role(context: Context) -> None:
     """Grant a role to a user."""
-    name, role_name = context.arguments(
-        2, 2, "user grant command requires user name and role name as its argument"
-    )
+    name, role_name = context.arguments(2, 2)
     async with context.client() as client:
         await client.auth.grant_role(name, role_name)
         output.confirm(context, client, f"Role {role_name} is granted to user {name}")
@@ -153,9 +154,7 @@ async def grant_role(context: Context) -> None:
 
 async def revoke_role(context: Context) -> None:
     """Revoke a role of a user."""
-    name, role_name = context.arguments(
-        2, 2, "user revoke-role requires user name and role name as its argument"
-    )
+    name, role_name = context.arguments(2, 2)
     async with context.client() as client:
         await client.auth.revoke_role(name, role_name)
         output.confirm(context, client, f"Role {role_name} is revoked from user {name}")

@@ -181,7 +181,7 @@ async def _clean_up(context: Context, client: Client, prefix: bytes) -> None:
 
 async def perf(context: Context) -> int:
     """Write at a fixed rate for a minute, and report whether throughput and latency passed."""
-    context.arguments(0, 0, "check perf takes no arguments")
+    context.arguments(0, 0)
     load = load_of(context.flags.load, PERF)
     length, prefix = context.flags.duration, kv.encode(context.flags.prefix)
     if length <= 0:
@@ -238,7 +238,7 @@ def _at_most(title: str, seconds: float, limit: float) -> tuple[bool, str]:
 
 async def datascale(context: Context) -> int:
     """Write much data, and report how much memory the member needs for it."""
-    context.arguments(0, 0, "check datascale takes no arguments")
+    context.arguments(0, 0)
     load = load_of(context.flags.load, DATASCALE)
     prefix, endpoint = kv.encode(context.flags.prefix), context.endpoints[0]
     context.endpoints = [endpoint]

@@ -158,7 +158,7 @@ def add(command_set: CommandSet) -> None:
 
 async def doctor(context: Context) -> int:
     """Check every member, and print what is wrong and how to fix it."""
-    context.arguments(0, 0, "doctor takes no arguments")
+    context.arguments(0, 0)
     try:
         urls, members, advice = await _urls(context)
         reports = await asyncio.gather(*(ask_member(context, url) for url in urls))

@@ -83,10 +83,9 @@ def _add_flags(parser: Parser) -> None:
 
 async def hand_over(context: Context) -> None:
     """Ask a holder to leave."""
-    complaint = "hand-over takes `lock` or `election`, and a name"
-    kind, name = context.arguments(2, 2, complaint)
+    kind, name = context.arguments(2, 2)
     if kind not in ("lock", "election"):
-        raise UsageError(complaint)
+        raise UsageError(f"hand-over takes `lock` or `election`, not {kind!r}")
     flags = context.flags
     async with context.client() as client:
         domain: Locks | Elections = client.locks if kind == "lock" else client.elections
@@ -97,7 +96,7 @@ async def hand_over(context: Context) -> None:
 
 async def drain(context: Context) -> None:
     """Drain a host or, with ``--off``, restore its traffic."""
-    [host] = context.arguments(1, 1, "drain takes the name of a host")
+    [host] = context.arguments(1, 1)
     shown = output.clean(host)
     if context.flags.within > WITHIN_MAX:
         raise UsageError(f"--within: must be at most {WITHIN_MAX} s")

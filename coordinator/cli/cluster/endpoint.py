@@ -126,7 +126,7 @@ def http_request(context: Context, request: str | Request, timeout: float) -> st
 
 async def ready(context: Context) -> int:
     """Ask each endpoint for ``/readyz``."""
-    context.arguments(0, 0, "endpoint ready takes no arguments")
+    context.arguments(0, 0)
     endpoints = await endpoints_of(context)
     if (within := context.flags.wait_for_standbys) is not None:
         await wait_for_standbys(partial(metrics_of, context), endpoints, within)
@@ -194,7 +194,7 @@ async def health(context: Context) -> int:
     The report goes to standard error. A NOSPACE alarm causes only a warning here, whereas the HTTP
     route ``/health`` reports the member as unhealthy.
     """
-    context.arguments(0, 0, "endpoint health takes no arguments")
+    context.arguments(0, 0)
     begun = time.monotonic()
     answers = await ask_each(context, await endpoints_of(context), partial(_check_health, context))
     refusals = {endpoint: error for endpoint, error in answers if isinstance(error, REFUSALS)}
@@ -241,7 +241,7 @@ def _health_json(endpoint: str, reason: str, took: str) -> dict[str, Any]:
 
 async def status(context: Context) -> int:
     """Print the status of each endpoint."""
-    context.arguments(0, 0, "endpoint status takes no arguments")
+    context.arguments(0, 0)
     outcomes = await ask_each(
         context, await endpoints_of(context), lambda client: client.cluster.status()
     )
@@ -354,7 +354,7 @@ def _status_json(endpoint: str, status: ClusterStatusResult) -> dict[str, Any]:
 
 async def hashkv(context: Context) -> int:
     """Print a hash of the keys of each endpoint."""
-    context.arguments(0, 0, "endpoint hashkv takes no arguments")
+    context.arguments(0, 0)
     revision = max(context.flags.rev, 0)
 
     async def ask(client: Client) -> tuple[HashKeysResult, dict[str, int]]:

@@ -46,7 +46,7 @@ def add(command_set: CommandSet) -> None:
 
 async def compact(context: Context) -> None:
     """Compact the history below a revision."""
-    [text] = context.arguments(1, 1, "compaction command needs 1 argument")
+    [text] = context.arguments(1, 1)
     try:
         revision = int(text)
     except ValueError:
@@ -58,7 +58,7 @@ async def compact(context: Context) -> None:
 
 async def list_alarms(context: Context) -> None:
     """List the alarms."""
-    context.arguments(0, 0, "alarm list command accepts no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         _print_alarms(context, client, await client.cluster.alarms())
 
@@ -69,7 +69,7 @@ async def disarm(context: Context) -> None:
     A NOSPACE alarm that the cluster raised clears by itself once there is space. One that was
     raised by hand through the etcd API needs this command.
     """
-    context.arguments(0, 0, "alarm disarm command accepts no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         _print_alarms(context, client, await client.cluster.disarm())
         with suppress(CoordinatorError):  # Listing alarms requires another permission.
@@ -94,7 +94,7 @@ def _print_alarms(context: Context, client: Client, alarms: Sequence[Alarm]) -> 
 
 async def defragment(context: Context) -> int:
     """Release the unused disk space of each endpoint."""
-    context.arguments(0, 0, "defrag takes no arguments")
+    context.arguments(0, 0)
     if context.flags.data_dir:
         raise UsageError(
             "--data-dir: offline defragmentation is not needed; a member reclaims space while it "

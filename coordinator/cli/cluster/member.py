@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from coordinator.cli import fields, output, tables
 from coordinator.cli.errors import CommandError, UsageError
+from coordinator.cli.usage import missing
 from coordinator.cli.values import hexadecimal
 from coordinator.config import values
 
@@ -28,7 +29,7 @@ def add(command_set: CommandSet) -> None:
     group = command_set.group("member", "manage the members of the cluster")
     group.command("list", list_all, "", "list the members", formats=tables.FORMATS)
     parser = group.command(
-        "add", add_one, "NAME", "add a member; run this command before you start the member"
+        "add", add_one, "<name>", "add a member; run this command before you start the member"
     )
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
     parser.add_argument(
@@ -42,18 +43,18 @@ def add(command_set: CommandSet) -> None:
     parser.add_argument(
         "--promote", action="store_true", help="promote the member once it has caught up"
     )
-    group.command("remove", remove, "ID", "remove a member permanently")
+    group.command("remove", remove, "<id>", "remove a member permanently")
     group.command(
-        "promote", promote, "ID", "make a learner a voter; the learner must have caught up"
+        "promote", promote, "<id>", "make a learner a voter; the learner must have caught up"
     )
-    parser = group.command("update", update, "ID", "change the peer URLs of a member")
+    parser = group.command("update", update, "<id>", "change the peer URLs of a member")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
-    command_set.command("move-leader", move_leader, "ID", "transfer leadership to another member")
+    command_set.command("move-leader", move_leader, "<id>", "make a member the leader")
 
 
 async def list_all(context: Context) -> None:
     """List the members."""
-    context.arguments(0, 0, "member list takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         members = await client.cluster.members()
         if context.is_json:
@@ -74,10 +75,8 @@ async def add_one(context: Context) -> None:
     ``--learner=false`` adds a voter at once. This is risky, because the cluster counts the new
     member as a failed voter until it has started.
     """
-    if len(context.args) > 1:
-        hint = "".join(f", did you mean --peer-urls={url}" for url in context.args if "/" in url)
-        raise UsageError(f"too many arguments{hint}")
-    [name] = context.arguments(1, 1, "member name not provided")
+    has_url = any("/" in word for word in context.args)
+    [name] = context.arguments(1, 1, "pass URLs with --peer-urls" if has_url else "")
     urls = _peer_urls(context)
     flags = context.flags
     if flags.promote and not flags.learner:
@@ -142,7 +141,7 @@ async def update(context: Context) -> None:
 
 async def move_leader(context: Context) -> None:
     """Transfer leadership to another member."""
-    target = _member(context, "move-leader command needs 1 argument")
+    target = _member(context)
     async with context.client() as client:
         moved = await client.cluster.move_leader(target)
         output.answer(
@@ -194,16 +193,16 @@ def _json(member: MemberInfo) -> dict[str, Any]:
     )
 
 
-def _member(context: Context, complaint: str = "member ID is not provided") -> int:
-    [text] = context.arguments(1, 1, complaint)
-    return hexadecimal(text, "bad member ID arg", "ParseUint")
+def _member(context: Context) -> int:
+    [text] = context.arguments(1, 1)
+    return hexadecimal(text, "<id>")
 
 
 def _peer_urls(context: Context) -> Sequence[str]:
     urls = list(values.names(context.flags.peer_urls))
     if not urls:
-        raise UsageError("member peer urls not provided")
+        raise missing("--peer-urls")
     for url in urls:
         if urlsplit(url).scheme not in ("http", "https"):
-            raise CommandError(f"URL scheme must be http, https, unix, or unixs: {url}")
+            raise CommandError(f"--peer-urls: {url!r} does not start with http:// or https://")
     return urls

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.keys import kv
+from coordinator.cli.usage import conflict
 from coordinator.cli.values import integer
 from coordinator_sdk import Client, Event, Password
 from coordinator_sdk.credentials import TLS
@@ -118,11 +119,9 @@ class Mirror:
 async def mirror(context: Context) -> None:
     """Copy all keys and then every change, until a signal."""
     flags = context.flags
-    [destination] = context.arguments(1, 1, "make-mirror takes one destination argument")
+    [destination] = context.arguments(1, 1)
     if flags.dest_prefix and flags.no_dest_prefix:
-        raise UsageError(
-            "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
-        )
+        raise conflict("--dest-prefix", "--no-dest-prefix")
     if flags.max_txn_ops < 1:
         raise UsageError("--max-txn-ops: must be positive")
     prefix = kv.encode(flags.prefix)

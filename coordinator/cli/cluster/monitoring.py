@@ -29,7 +29,7 @@ def add(command_set: CommandSet) -> None:
 
 async def events(context: Context) -> None:
     """Print the events that a member has recorded, oldest first."""
-    context.arguments(0, 0, "events takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         result = await client.cluster.events()
         tables.show(context, EVENT_TITLES, list(map(_row, result.events)), result)
@@ -50,7 +50,7 @@ def _row(event: ClusterEvent) -> tuple[object, ...]:
 
 async def metrics(context: Context) -> None:
     """Print the last, minimum and maximum value of each metric over the last hour."""
-    names = context.arguments(0, 1000, "metrics takes metric names")
+    names = context.arguments(0, 1000, "give at most 1000 names")
     async with context.client() as client:
         result = await client.cluster.metrics(names)
     rows = []

@@ -42,7 +42,7 @@ def add(command_set: CommandSet) -> None:
 
 async def add_team(context: Context) -> None:
     """Set a namespace up for a team."""
-    [name] = context.arguments(1, 1, "namespace add takes a name")
+    [name] = context.arguments(1, 1)
     flags = context.flags
     async with context.client() as client:
         result = await client.namespaces.add(
@@ -71,7 +71,7 @@ def _state(info: NamespaceInfo) -> str:
 
 async def ls(context: Context) -> None:
     """List the namespaces."""
-    words = context.arguments(0, 1, "namespace ls takes an optional name prefix")
+    words = context.arguments(0, 1)
     async with context.client() as client:
         infos = await client.namespaces.list(*words)
     rows = [(info.name, *quota.cells(info.usage), _state(info)) for info in infos]
@@ -80,7 +80,7 @@ async def ls(context: Context) -> None:
 
 async def show(context: Context) -> None:
     """Show a namespace; by default that of ``--namespace``."""
-    words = context.arguments(0, 1, "namespace show takes an optional namespace name")
+    words = context.arguments(0, 1)
     async with context.client() as client:
         info = await client.namespaces.get(*words)
     lines = [*map(output.clean, (f"namespace {info.name}: {_state(info)}", *_lines(info)))]
@@ -95,7 +95,7 @@ async def show(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Remove a namespace, and wait until it is gone."""
-    [name] = context.arguments(1, 1, "namespace rm takes a name")
+    [name] = context.arguments(1, 1)
     if not context.flags.force and not await _is_confirmed(context, name):
         raise CommandError(f"namespace {output.clean(name)} was not removed")
     async with context.client() as client:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.cli import output, tables
 from coordinator.cli.errors import UsageError
+from coordinator.cli.usage import missing
 from coordinator.cli.values import integer, size_bytes
 from coordinator.wire.quota_limits import limits_of
 
@@ -80,7 +81,7 @@ def cells(usage: Usage) -> tuple[str, str, str]:
 
 async def ls(context: Context) -> None:
     """List the quotas."""
-    context.arguments(0, 0, "quota ls takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         listed = await client.quotas.list()
     quotas = [usage for usage in (*listed.namespaces, *listed.prefixes) if usage.has_quota]
@@ -92,7 +93,7 @@ async def ls(context: Context) -> None:
 
 async def change(context: Context) -> None:
     """Set the limits of a namespace or a key prefix."""
-    (namespace, prefix), flags = _target(context, "set"), context.flags
+    (namespace, prefix), flags = _target(context), context.flags
     if flags.max_bytes is None and flags.max_objects is None and not (namespace and prefix):
         raise UsageError("quota set requires --max-bytes or --max-objects")
     async with context.client() as client:
@@ -107,7 +108,7 @@ async def change(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Remove the quota of a namespace or a key prefix."""
-    namespace, prefix = _target(context, "rm")
+    namespace, prefix = _target(context)
     if namespace and prefix:
         raise UsageError("quota rm takes a namespace or --prefix, not both")
     async with context.client() as client:
@@ -115,11 +116,10 @@ async def remove(context: Context) -> None:
     _confirm(context, namespace, prefix, changed, "removed" if changed else "does not exist")
 
 
-def _target(context: Context, verb: str) -> tuple[str, str]:
-    usage = f"quota {verb} takes a namespace or --prefix"
-    namespace = "".join(context.arguments(0, 1, usage))
+def _target(context: Context) -> tuple[str, str]:
+    namespace = "".join(context.arguments(0, 1))
     if not namespace and not context.flags.prefix:
-        raise UsageError(usage)
+        raise missing("<namespace> or --prefix")
     return namespace, context.flags.prefix
 
 

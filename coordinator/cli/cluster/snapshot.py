@@ -102,9 +102,7 @@ def add(command_set: CommandSet) -> None:
 
 async def save(context: Context) -> None:
     """Save a backup of the whole cluster state."""
-    [path] = context.arguments(
-        1, 1, "snapshot save takes one argument: the path of the backup file"
-    )
+    [path] = context.arguments(1, 1)
     target = STANDARD_OUTPUT if path == "-" else path
     if _is_standard_output(target) and terminal.is_terminal():
         raise CommandError("cannot write a backup to a terminal: specify a file, or use a pipe")
@@ -136,7 +134,7 @@ async def save(context: Context) -> None:
 
 async def last(context: Context) -> int:
     """Show the newest scheduled backup; fail if there is none, or the last attempt failed."""
-    context.arguments(0, 0, "snapshot last takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         member_status = await client.cluster.status()
         members = await client.cluster.members()
@@ -195,9 +193,7 @@ async def status(context: Context) -> None:
     """Verify a backup file and describe it, without a member."""
     from coordinator.storage.backup import verify_backup
 
-    [path] = context.arguments(
-        1, 1, "snapshot status takes one argument: the path of the backup file"
-    )
+    [path] = context.arguments(1, 1)
     with _as_regular_file(path) as file:
         backup = await asyncio.to_thread(verify_backup, file)
     if context.is_json:
@@ -234,9 +230,7 @@ async def restore(context: Context) -> None:
     from coordinator.cli.cluster import restore_point
     from coordinator.storage.backup import verify_backup
 
-    [path] = context.arguments(
-        1, 1, "snapshot restore takes one argument: a backup file or a directory of backups"
-    )
+    [path] = context.arguments(1, 1)
     flags = context.flags
     if flags.skip_hash_check:
         raise UsageError(

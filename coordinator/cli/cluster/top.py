@@ -42,7 +42,7 @@ def add(command_set: CommandSet) -> None:
 
 async def top(context: Context) -> None:
     """Show the status of all members until a signal."""
-    context.arguments(0, 0, "top takes no arguments")
+    context.arguments(0, 0)
     flags = context.flags
     if flags.interval <= 0:
         raise UsageError("--interval: must be positive")

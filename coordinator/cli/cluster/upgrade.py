@@ -66,7 +66,7 @@ def add(command_set: CommandSet) -> None:
 
 async def upgrade(context: Context) -> None:
     """Upgrade all members that do not run the release yet."""
-    context.arguments(0, 0, "upgrade takes no arguments")
+    context.arguments(0, 0)
     if context.flags.within <= 0:
         raise UsageError("--within: must be positive")
     async with context.client() as client:

@@ -90,7 +90,7 @@ def _share(text: str) -> float:
 
 async def ls(context: Context) -> None:
     """List the documents."""
-    words = context.arguments(0, 1, "config ls takes an optional name prefix")
+    words = context.arguments(0, 1)
     async with context.client() as client:
         versions = await client.config.list(*words, revision=context.revision)
     rows = [
@@ -103,7 +103,7 @@ async def ls(context: Context) -> None:
 
 async def get(context: Context) -> None:
     """Print a document."""
-    [name] = context.arguments(1, 1, "config get takes the name of a document")
+    [name] = context.arguments(1, 1)
     revision = context.flags.rev or context.revision
     async with context.client() as client:
         version = await client.config.get(name, revision=revision)
@@ -117,7 +117,7 @@ async def get(context: Context) -> None:
 
 async def history(context: Context) -> None:
     """Show who changed a document, and why."""
-    [name] = context.arguments(1, 1, "config history takes the name of a document")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         versions = await client.config.history(name, limit=context.flags.limit)
     if not versions and context.flags.limit:
@@ -139,11 +139,7 @@ async def history(context: Context) -> None:
 
 async def diff(context: Context) -> None:
     """Show how two documents differ."""
-    name, *others = context.arguments(
-        1,
-        3,
-        "config diff takes a document name, optionally followed by a file or up to two revisions",
-    )
+    name, *others = context.arguments(1, 3)
     async with context.client() as client:
         before, after = await _documents_to_compare(client, name, others)
     (title, old), (new_title, new) = before, after
@@ -196,7 +192,7 @@ def _text(value: dict[str, Any]) -> str:
 
 async def put(context: Context) -> None:
     """Write a document."""
-    name, *words = context.arguments(1, 2, "config put takes a name and a file")
+    name, *words = context.arguments(1, 2)
     flags = context.flags
     document = documents.read_document(words[0] if words else "")
     if flags.model:
@@ -215,7 +211,7 @@ async def put(context: Context) -> None:
 
 async def promote(context: Context) -> None:
     """Roll the document on trial out to all instances."""
-    [name] = context.arguments(1, 1, "config promote takes the name of a document")
+    [name] = context.arguments(1, 1)
     flags = context.flags
     async with context.client() as client:
         version = await client.config.promote(
@@ -226,9 +222,7 @@ async def promote(context: Context) -> None:
 
 async def rollback(context: Context) -> None:
     """End a trial, or restore an earlier version."""
-    name, *revision = context.arguments(
-        1, 2, "config rollback takes a name and an optional revision"
-    )
+    name, *revision = context.arguments(1, 2)
     flags = context.flags
     if revision and not _is_revision(revision[0]):
         raise UsageError(f"config rollback: {revision[0]!r} is not a revision")
@@ -244,7 +238,7 @@ async def rollback(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Delete a document."""
-    [name] = context.arguments(1, 1, "config rm takes the name of a document")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         await client.config.delete(name)
         output.confirm(context, client, f"config {name} deleted")

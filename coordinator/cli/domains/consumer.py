@@ -130,11 +130,7 @@ def _settings(context: Context) -> dict[str, Any]:
 
 async def run(context: Context) -> None:
     """Run a command for each message."""
-    usage = (
-        "consumer run takes a group and a pattern, then -- and the command: coordctl consumer "
-        "run billing 'orders.>' -- ./bill.sh"
-    )
-    name, pattern, *command = context.arguments_and_command(2, usage)
+    name, pattern, *command = context.arguments_and_command(2)
     require_program(command[0])
     left = context.flags.count or -1  # Below 0 it never reaches 0: no limit.
 
@@ -185,8 +181,7 @@ async def run(context: Context) -> None:
 
 async def change(context: Context) -> None:
     """Create a group, or change its settings."""
-    usage = "consumer set takes a group name and, for a new group, a topic pattern"
-    name, *pattern = context.arguments(1, 2, usage)
+    name, *pattern = context.arguments(1, 2)
     async with context.client() as client:
         result = await client.consumers.set(name, *pattern, **_settings(context))
     if result.differences or not result.changed:
@@ -213,7 +208,7 @@ ls = listing.ls(
 
 async def show(context: Context) -> None:
     """Show the state of a group, and its backlog in each topic."""
-    [name] = context.arguments(1, 1, "consumer show takes the name of a group")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         group = await client.consumers.get(name, **context.reading)
         positions = await client.consumers.positions(name)
@@ -269,7 +264,7 @@ def _age(message: InFlightMessage) -> str:
 
 async def in_flight(context: Context) -> None:
     """List the messages that consumers have taken and not settled."""
-    [name] = context.arguments(1, 1, "consumer in-flight takes the name of a group")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         held = await client.consumers.in_flight(name)
     rows = [(m.topic, m.sequence, m.tries, _consumer(m), m.host, _age(m)) for m in held]
@@ -278,7 +273,7 @@ async def in_flight(context: Context) -> None:
 
 async def dead(context: Context) -> None:
     """List dead letters."""
-    [name] = context.arguments(1, 1, "consumer dead takes the name of a group")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         letters = await client.consumers.dead_letters(name)
 
@@ -293,7 +288,7 @@ async def dead(context: Context) -> None:
 
 async def rewind(context: Context) -> None:
     """Move a group to another position."""
-    [name] = context.arguments(1, 1, "consumer rewind takes the name of a group")
+    [name] = context.arguments(1, 1)
     flags = context.flags
     async with context.client() as client:
         result = await client.consumers.rewind(name, start=flags.start, since=flags.since)
@@ -312,8 +307,9 @@ async def drop(context: Context) -> None:
 
 
 async def _change_dead_letters(context: Context, verb: str, words: str) -> None:
-    usage = f"consumer {verb} takes a group name and dead letter IDs as listed by `consumer dead`"
-    name, *letters = context.arguments(1, 1000, usage)
+    name, *letters = context.arguments(
+        1, 1000, "`consumer dead` lists the letters; give at most 1000"
+    )
     async with context.client() as client:
         count = await getattr(client.consumers, verb)(name, letters or None)
         output.answer(context, {"name": name, "count": count}, f"{count} dead letters {words}")
@@ -321,7 +317,7 @@ async def _change_dead_letters(context: Context, verb: str, words: str) -> None:
 
 async def remove(context: Context) -> None:
     """Remove a group."""
-    [name] = context.arguments(1, 1, "consumer rm takes the name of a group")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.consumers.remove(name)
         value = {"name": name, "revision": result.revision}

@@ -24,7 +24,7 @@ def add(command_set: CommandSet) -> None:
 
 async def make(context: Context) -> None:
     """Create a discovery token."""
-    context.arguments(0, 0, "discovery new takes no arguments, only --size")
+    context.arguments(0, 0, "set the number of members with --size")
     async with context.client() as client:
         url = await client.discovery.new(context.flags.size)
     output.answer(context, {"url": url, "size": context.flags.size}, url)
@@ -32,7 +32,7 @@ async def make(context: Context) -> None:
 
 async def status(context: Context) -> None:
     """Show which members have registered under a token."""
-    [url] = context.arguments(1, 1, "discovery status takes the URL of a token")
+    [url] = context.arguments(1, 1)
     endpoint = split_url(url)[0]
     async with context.client(*([endpoint] if endpoint else [])) as client:
         token = await client.discovery.get(url)

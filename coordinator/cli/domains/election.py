@@ -9,8 +9,8 @@ from coordinator.cli import output
 from coordinator.cli.child import loss_flags
 from coordinator.cli.command import CommandSet, Context, reads, split_at_dashes
 from coordinator.cli.domains import holding, listing, recipe, waits
-from coordinator.cli.errors import UsageError
 from coordinator.cli.keys import kv
+from coordinator.cli.usage import check_count, conflict
 from coordinator.cli.values import seconds
 
 if TYPE_CHECKING:
@@ -53,14 +53,12 @@ def add(command_set: CommandSet) -> None:
 async def elect(context: Context) -> int | None:
     """Campaign with a value, or observe the leaders without one."""
     flags = context.flags
-    complaint = "elect takes one election name argument and an optional proposal argument"
     given, command = split_at_dashes(flags)
-    if not 1 <= len(given) <= 2:
-        raise UsageError(complaint)
+    check_count(flags, given, 1, 2)
     name, *rest = given
     if flags.listen:
         if rest:
-            raise UsageError("elect -l takes one election name argument")
+            raise conflict("--listen", "[value]")
         async with context.client() as client:
             await (recipe.listen if recipe.is_wanted() else listen)(context, client, name)
         return None
@@ -125,7 +123,7 @@ def _lines(name: str, session: int, value: bytes, as_hex: bool) -> bytes:
 
 async def observe(context: Context) -> None:
     """Print every new leader."""
-    [name] = context.arguments(1, 1, "election observe takes an election name")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         await listen(context, client, name)
 

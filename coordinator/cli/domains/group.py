@@ -70,8 +70,7 @@ show = listing.show("groups", lines)
 
 async def remove(context: Context) -> None:
     """Remove a member from its group, for example one that hangs."""
-    usage = "group remove takes a name and a ticket as listed by `group show`"
-    name, ticket = context.arguments(2, 2, usage)
+    name, ticket = context.arguments(2, 2, "`group show` lists the tickets")
     reason = context.flags.reason
     if not reason:
         raise UsageError("group remove needs --reason, which is shown to the participant")

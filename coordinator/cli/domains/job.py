@@ -63,11 +63,7 @@ def add(command_set: CommandSet) -> None:
 
 async def once(context: Context) -> None:
     """Run a command, unless another process has run it or is running it."""
-    usage = (
-        "once takes the name of a job, then -- and the command: coordctl once schema-7 -- "
-        "alembic upgrade head"
-    )
-    name, *command = context.arguments_and_command(1, usage)
+    name, *command = context.arguments_and_command(1)
     flags, has_run = context.flags, False
 
     async def work(run: Run) -> None:
@@ -174,7 +170,7 @@ show = listing.show("jobs", lines)
 
 async def remove(context: Context) -> None:
     """Let a job run again."""
-    [name] = context.arguments(1, 1, "job rm takes the name of a job")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         forgotten = await client.jobs.forget(name)
         value = {"name": name, "revision": forgotten.revision}

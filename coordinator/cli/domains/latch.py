@@ -67,8 +67,7 @@ def _parties(text: str) -> int | Iterable[str]:
 
 async def arrive(context: Context) -> None:
     """Arrive at a latch."""
-    usage = "latch arrive takes a name, a count or party names, and optionally the party"
-    name, parties, *party = context.arguments(2, 3, usage)
+    name, parties, *party = context.arguments(2, 3)
     async with context.client() as client:
         expire_after = context.flags.expire_after
         latch = client.groups.latch(name, _parties(parties), expire_after=expire_after)
@@ -79,15 +78,14 @@ async def arrive(context: Context) -> None:
 
 async def wait(context: Context) -> None:
     """Wait until a latch is open."""
-    usage = "latch wait takes a name, and a count or party names"
-    name, parties = context.arguments(2, 2, usage)
+    name, parties = context.arguments(2, 2)
     async with context.client() as client:
         await client.groups.latch(name, _parties(parties)).wait(timeout=context.flags.timeout)
 
 
 async def reset(context: Context) -> None:
     """Clear the arrivals of a latch."""
-    [name] = context.arguments(1, 1, "latch reset takes the name of a latch")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.latches.reset(name)
     line = "closed again" if result.changed else "no party had arrived"
@@ -96,7 +94,7 @@ async def reset(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Remove a latch."""
-    [name] = context.arguments(1, 1, "latch rm takes the name of a latch")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.latches.remove(name)
     line = "removed" if result.changed else "no party had arrived"

@@ -81,7 +81,7 @@ show = listing.show("limits", lines)
 
 async def take(context: Context) -> None:
     """Take units, waiting until there are enough."""
-    name, units = _named_number(context, "limit take takes a name and a number of units")
+    name, units = _named_number(context, "<units>")
     flags = context.flags
     async with context.client() as client:
         budget = client.limits.rate(name, flags.rate, per=flags.per, burst=flags.burst)
@@ -92,7 +92,7 @@ async def take(context: Context) -> None:
 
 async def change(context: Context) -> None:
     """Set the rate of a limit."""
-    name, rate = _named_number(context, "limit set takes a name and a number of units")
+    name, rate = _named_number(context, "<rate>")
     async with context.client() as client:
         await client.limits.resize(name, rate, per=context.flags.per, burst=context.flags.burst)
         info = await client.limits.get(name)
@@ -102,7 +102,7 @@ async def change(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Remove a limit."""
-    (name,) = context.arguments(1, 1, "limit rm takes a name")
+    (name,) = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.limits.remove(name)
     words = "removed" if result.changed else "does not exist"
@@ -110,6 +110,6 @@ async def remove(context: Context) -> None:
     output.answer(context, value, f"limit {output.clean(name)} {words}")
 
 
-def _named_number(context: Context, usage: str) -> tuple[str, int]:
-    name, number = context.arguments(2, 2, usage)
-    return name, integer_argument(number, usage)
+def _named_number(context: Context, number_name: str) -> tuple[str, int]:
+    name, number = context.arguments(2, 2)
+    return name, integer_argument(number, number_name)

@@ -29,9 +29,7 @@ def ls(domain: str, titles: Sequence[str], row: Callable[[Any], Sequence[object]
     """
 
     async def run(context: Context) -> None:
-        words = context.arguments(
-            0, 1, f"{context.flags.command_name} takes an optional name prefix"
-        )
+        words = context.arguments(0, 1)
         async with context.client() as client:
             infos = await getattr(client, domain).list(*words, **context.reading)
         tables.show(context, titles, [row(info) for info in infos], infos)
@@ -48,7 +46,7 @@ def show(domain: str, lines: Callable[[Any], Iterable[str]]) -> Run:
     """
 
     async def run(context: Context) -> None:
-        [name] = context.arguments(1, 1, f"{context.flags.command_name} takes exactly one name")
+        [name] = context.arguments(1, 1)
         async with context.client() as client:
             info = await getattr(client, domain).get(name, **context.reading)
         output.answer(context, info, *map(output.clean, lines(info)))

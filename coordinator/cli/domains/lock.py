@@ -15,6 +15,7 @@ from coordinator.cli.child import loss_flags
 from coordinator.cli.command import CommandSet, Context, reads
 from coordinator.cli.domains import holding, listing, recipe, waits
 from coordinator.cli.errors import UsageError
+from coordinator.cli.usage import missing
 from coordinator.cli.values import integer, seconds
 
 if TYPE_CHECKING:
@@ -93,7 +94,7 @@ async def hold(context: Context) -> int | None:
     name = flags.name
     if name is None:
         if not args or context.dashed == 0:
-            raise UsageError("lock takes a lock name argument and an optional command to execute")
+            raise missing("<name>")
         name, *args = args
         if name in WORDS:
             raise UsageError(
@@ -217,7 +218,7 @@ show = listing.show("locks", lines)
 
 async def release(context: Context) -> None:
     """Release a lock that other owners hold."""
-    [name] = context.arguments(1, 1, "lock release takes a lock name")
+    [name] = context.arguments(1, 1)
     if not context.flags.reason:
         raise UsageError("lock release needs --reason, which is shown to the holder")
     async with context.client() as client:

@@ -45,7 +45,7 @@ def add(group: CommandSet) -> None:
 
 async def publish(context: Context) -> None:
     """Publish a message, or one for each line."""
-    args = context.arguments(1, 2, "topic publish takes a topic and a payload or standard input")
+    args = context.arguments(1, 2)
     flags = context.flags
     options: dict[str, Any] = {"headers": pairs(flags.header), "delay": flags.delay}
     if flags.at:
@@ -96,7 +96,7 @@ def moment_of(text: str) -> datetime:
 
 async def planned(context: Context) -> None:
     """List the planned messages."""
-    words = context.arguments(0, 1, "topic planned takes an optional topic or pattern")
+    words = context.arguments(0, 1)
     async with context.client() as client:
         pending = await client.topics.planned(*words)
     rows = [
@@ -114,7 +114,7 @@ async def planned(context: Context) -> None:
 
 async def cancel(context: Context) -> None:
     """Cancel a planned message."""
-    topic, id = context.arguments(2, 2, "topic cancel takes a topic and an id")
+    topic, id = context.arguments(2, 2)
     async with context.client() as client:
         result = await client.topics.cancel(topic, id)
         text = f"message {output.clean(id)} in topic {output.clean(topic)} canceled"

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import SERVER_KILL_AFTER_SECONDS, Child
+from coordinator.cli.command import split_at_dashes
 from coordinator.cli.domains.run_reports import Reports
 from coordinator.cli.domains.service import registration_flags, registration_options
 from coordinator.cli.errors import UsageError
+from coordinator.cli.usage import check_count, missing
 from coordinator.cli.values import integer, seconds
 from coordinator_sdk.web import DRAIN_SECONDS, SERVICE_VARIABLE, ServedPort
 
@@ -43,9 +45,12 @@ def add(command_set: CommandSet) -> None:
 async def run(context: Context) -> int:
     """Run a server as an instance of a service."""
     flags = context.flags
-    if context.dashed != 1 or len(context.args) < 2:
-        raise UsageError("run takes a service name, then -- and the command")
-    service, *command = context.args
+    given, command = split_at_dashes(flags)
+    advice = "the service comes first, then -- and the command"
+    check_count(flags, given, 1, 1, advice)
+    if not command:
+        raise missing("after --", advice)
+    [service] = given
     if flags.port is None:
         raise UsageError("run needs --port, the port on which the command will listen")
     client = context.client(waits=flags.required)

@@ -69,7 +69,7 @@ show = listing.show("schedules", lines)
 
 async def run(context: Context) -> None:
     """Run a schedule now."""
-    [name] = context.arguments(1, 1, "schedule run takes the name of a schedule")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         moment = await client.schedules.run(name)
     value = {"name": name, "planned_ms": round(moment.timestamp() * 1000)}
@@ -99,7 +99,7 @@ async def _change(
     done: str,
     unchanged: str,
 ) -> None:
-    [name] = context.arguments(1, 1, f"{context.flags.command_name} takes the name of a schedule")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         result = await change(client.schedules, name)
     word = done if result.changed else unchanged

@@ -71,7 +71,7 @@ show = listing.show("semaphores", lines)
 
 async def resize(context: Context) -> None:
     """Change how many permits a semaphore has."""
-    name, limit = context.arguments(2, 2, "semaphore resize takes a name and a number of permits")
+    name, limit = context.arguments(2, 2)
     permits = integer_argument(limit, "semaphore resize")
     async with context.client() as client:
         changed = await client.semaphores.resize(name, permits)
@@ -81,7 +81,7 @@ async def resize(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Remove a resized semaphore."""
-    (name,) = context.arguments(1, 1, "semaphore rm takes a name")
+    (name,) = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.semaphores.remove(name)
     words = "removed" if result.changed else "does not exist"
@@ -91,8 +91,7 @@ async def remove(context: Context) -> None:
 
 async def force_release(context: Context) -> None:
     """Release the permits of a holder, or cancel a waiter."""
-    usage = "semaphore force-release takes a name and a ticket as listed by `semaphore show`"
-    name, ticket = context.arguments(2, 2, usage)
+    name, ticket = context.arguments(2, 2, "`semaphore show` lists the tickets")
     reason = context.flags.reason
     if not reason:
         raise UsageError("semaphore force-release needs --reason, which is shown to the holder")

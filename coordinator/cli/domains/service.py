@@ -151,7 +151,7 @@ def _row(service: ServiceSummary) -> tuple[object, ...]:
 
 async def show(context: Context) -> None:
     """List the instances of a service."""
-    [name] = context.arguments(1, 1, "service show takes a service name")
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
         instances = await client.services.discover(name, statuses=["*"], **context.reading)
         rows = [
@@ -197,8 +197,8 @@ async def register(context: Context) -> int | None:
     The ID of a permanent instance defaults to its address and port, such as ``10.0.0.5:5432``.
     """
     flags = context.flags
-    complaint = "service register takes a name and an address:port"
-    args = context.arguments(2, None if context.dashed == 2 else 2, complaint)
+    has_command = context.dashed is not None and len(context.args) > 2
+    args = context.arguments_and_command(2) if has_command else context.arguments(2, 2)
     host, port = split_address(args[1])
     options = registration_options(flags)
     if flags.permanent:
@@ -254,8 +254,7 @@ async def _register_permanently(
 
 async def deregister(context: Context) -> None:
     """Remove an instance."""
-    complaint = "service deregister takes a service name and the id of an instance"
-    name, instance = context.arguments(2, 2, complaint)
+    name, instance = context.arguments(2, 2)
     async with context.client() as client:
         result = await client.services.deregister(name, instance)
     if not result.changed:
@@ -272,19 +271,18 @@ async def _drain_briefly(registration: Registration) -> None:
 
 async def drain(context: Context) -> None:
     """Stop new traffic to an instance before it shuts down."""
-    await _set_status(context, "drain", DRAINING)
+    await _set_status(context, DRAINING)
 
 
 async def maintain(context: Context) -> None:
     """Take an instance out of traffic for maintenance."""
     if not (context.flags.reason or context.flags.off):
         raise UsageError("service maintenance needs --reason, which is shown with the status")
-    await _set_status(context, "maintenance", MAINTENANCE)
+    await _set_status(context, MAINTENANCE)
 
 
-async def _set_status(context: Context, command: str, wanted: str) -> None:
-    complaint = f"service {command} takes a service name and the id of an instance"
-    name, instance = context.arguments(2, 2, complaint)
+async def _set_status(context: Context, wanted: str) -> None:
+    name, instance = context.arguments(2, 2)
     wanted = PASSING if context.flags.off else wanted
     async with context.client() as client:
         result = await client.services.set_status(name, instance, wanted, context.flags.reason)
@@ -297,7 +295,7 @@ async def _set_status(context: Context, command: str, wanted: str) -> None:
 
 async def watch(context: Context) -> None:
     """Print the changes of a service's instances."""
-    name = (context.arguments(0, 1, "service watch takes an optional service name") or [""])[0]
+    name = (context.arguments(0, 1) or [""])[0]
     before: dict[tuple[str, str], Instance] = {}
     async with context.client() as client:
         async for instances in client.services.watch(name, statuses=["*"]):

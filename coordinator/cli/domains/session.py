@@ -22,7 +22,7 @@ def add(command_set: CommandSet) -> None:
 
 async def list_all(context: Context) -> None:
     """List the sessions."""
-    context.arguments(0, 0, "session ls takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         sessions = await client.sessions.list()
         rows = [
@@ -42,8 +42,8 @@ async def list_all(context: Context) -> None:
 
 async def end(context: Context) -> None:
     """End a session."""
-    [text] = context.arguments(1, 1, "session end takes the id of a session")
-    session = hexadecimal(text, "bad session ID")
+    [text] = context.arguments(1, 1)
+    session = hexadecimal(text, "<session>")
     async with context.client() as client:
         await client.sessions.end(session)
     output.answer(context, {"session": f"{session:016x}"}, f"session {session:016x} has ended")

@@ -44,16 +44,15 @@ def add(group: CommandSet) -> None:
     worker_flags(serve_parser)
 
 
-def _message(context: Context, verb: str) -> tuple[str, bytes, dict[str, str]]:
+def _message(context: Context) -> tuple[str, bytes, dict[str, str]]:
     """Read topic, payload and headers; without a payload it comes from standard input."""
-    usage = f"topic {verb} takes a topic and a payload or standard input"
-    args = context.arguments(1, 2, usage)
+    args = context.arguments(1, 2)
     return args[0], messages.payload_of(args), pairs(context.flags.header)
 
 
 async def send(context: Context) -> None:
     """Send a signal."""
-    topic, payload, headers = _message(context, "signal")
+    topic, payload, headers = _message(context)
     async with context.client() as client:
         await client.topics.signal(topic, payload, headers=headers)
         output.answer(context, {"topic": topic}, "sent")
@@ -61,7 +60,7 @@ async def send(context: Context) -> None:
 
 async def listen(context: Context) -> None:
     """Print signals as they come."""
-    [pattern] = context.arguments(1, 1, "topic listen takes a topic or pattern")
+    [pattern] = context.arguments(1, 1)
     left, lost = context.flags.count, 0
     async with context.client() as client, client.topics.listen(pattern) as listener:
         async for signal in listener:
@@ -78,7 +77,7 @@ async def listen(context: Context) -> None:
 
 async def request(context: Context) -> None:
     """Print the answer to a request."""
-    topic, payload, headers = _message(context, "request")
+    topic, payload, headers = _message(context)
     timeout = context.flags.timeout
     async with context.client() as client:
         answer = await client.topics.request(topic, payload, timeout=timeout, headers=headers)
@@ -90,11 +89,7 @@ async def request(context: Context) -> None:
 
 async def serve(context: Context) -> None:
     """Answer requests with the output of a command."""
-    usage = (
-        "topic serve takes a topic or pattern, then -- and the command: coordctl topic serve "
-        "price -- ./price.sh"
-    )
-    pattern, *command = context.arguments_and_command(1, usage)
+    pattern, *command = context.arguments_and_command(1)
     require_program(command[0])
 
     async def answer(question: Question) -> bytes | None:

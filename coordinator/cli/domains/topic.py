@@ -87,7 +87,7 @@ def _given_limits(context: Context, *more: str) -> dict[str, Any]:
 
 async def create(context: Context) -> None:
     """Create a topic, or change the limits that are given."""
-    [topic] = context.arguments(1, 1, "topic create takes a topic name")
+    [topic] = context.arguments(1, 1)
     limits = _given_limits(context)
     async with context.client() as client:
         try:
@@ -102,7 +102,7 @@ async def create(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Delete a topic."""
-    [topic] = context.arguments(1, 1, "topic rm takes the name of a topic")
+    [topic] = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.topics.delete(topic)
     if not result.changed:
@@ -112,7 +112,7 @@ async def remove(context: Context) -> None:
 
 async def set_rule(context: Context) -> None:
     """Create a retention rule, or change the limits that are given."""
-    [pattern] = context.arguments(1, 1, "topic set-rule takes a pattern")
+    [pattern] = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.topics.set_rule(pattern, **_given_limits(context, "max_idle"))
     word = "set" if result.changed else "is unchanged"
@@ -121,7 +121,7 @@ async def set_rule(context: Context) -> None:
 
 async def remove_rule(context: Context) -> None:
     """Delete a retention rule."""
-    [pattern] = context.arguments(1, 1, "topic rm-rule takes the pattern of a rule")
+    [pattern] = context.arguments(1, 1)
     async with context.client() as client:
         result = await client.topics.delete_rule(pattern)
     if not result.changed:
@@ -131,7 +131,7 @@ async def remove_rule(context: Context) -> None:
 
 async def rules(context: Context) -> None:
     """List the retention rules."""
-    context.arguments(0, 0, "topic rules takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         found = await client.topics.rules(revision=context.revision)
     rows = [
@@ -159,7 +159,7 @@ def start_of(text: str, after_revision: int | None) -> dict[str, Any]:
 async def subscribe(context: Context) -> None:
     """Print messages as they come."""
     flags = context.flags
-    [pattern] = context.arguments(1, 1, "topic subscribe takes a topic or pattern")
+    [pattern] = context.arguments(1, 1)
     start = start_of(flags.start, flags.after_revision)
     left = flags.count
     async with context.client() as client:
@@ -198,7 +198,7 @@ def gap_notice(gap: TopicGap) -> str:
 
 async def last(context: Context) -> None:
     """Print the last message of each topic."""
-    words = context.arguments(0, 1, "topic last takes an optional topic or pattern")
+    words = context.arguments(0, 1)
     async with context.client() as client:
         for message in await client.topics.last(*words, headers=pairs(context.flags.header)):
             _print(context, message)

@@ -21,9 +21,7 @@ async def why(kind: str, context: Context) -> None:
         kind: The domain of the name: ``locks``, ``semaphores`` or ``elections``.
         context: The command line.
     """
-    to_visit = [
-        (kind, context.arguments(1, 1, f"{context.flags.command_name} takes exactly one name")[0])
-    ]
+    to_visit = [(kind, context.arguments(1, 1)[0])]
     answers = []
     async with context.client() as client:
         for kind, name in to_visit:

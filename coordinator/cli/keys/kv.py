@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
 from coordinator.cli.command import CommandSet, Context, Parser, Run, is_serializable
-from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
+from coordinator.cli.errors import UNSUPPORTED, CommandError
 from coordinator.cli.keys import answers
+from coordinator.cli.usage import conflict, missing
 from coordinator.cli.values import hexadecimal, integer
 from coordinator_sdk.protocol.kv import (
     FROM_KEY,
@@ -37,9 +38,15 @@ _SORTS = {
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     kinds: tuple[tuple[str, Run, str, str, Callable[[Parser], None]], ...] = (
-        ("put", put, "<key> <value>", "write a key", put_flags),
-        ("get", get, "<key> [range_end]", "read a key or a range of keys", get_flags),
-        ("del", delete, "<key> [range_end]", "delete a key or a range of keys", del_flags),
+        (
+            "put",
+            put,
+            "<key> [value]",
+            "write a key; the value defaults to standard input",
+            put_flags,
+        ),
+        ("get", get, "<key> [range_end]", "print keys with their values", get_flags),
+        ("del", delete, "<key> [range_end]", "delete one key, or all keys in a range", del_flags),
     )
     for name, run, usage, summary, add_flags in kinds:
         parser = command_set.command(name, run, usage, summary, 0, formats=answers.FORMATS)
@@ -78,13 +85,11 @@ def get_flags(parser: Parser) -> None:
     add_flag("--consistency", default="l", help="l (linearizable) or s (serializable)")
     add_flag("--order", default="", help="ASCEND or DESCEND")
     add_flag("--sort-by", default="", help="CREATE, KEY, MODIFY, VALUE or VERSION")
-    add_flag("--limit", type=integer, default=0, help="maximum number of records")
+    add_flag("--limit", type=integer, default=0, help="stop after this many keys")
     add_flag("--prefix", action="store_true", help="read all keys with this prefix")
-    add_flag(
-        "--from-key", action="store_true", help="read all keys greater than or equal to this key"
-    )
+    add_flag("--from-key", action="store_true", help="read this key and all that sort after it")
     add_flag("--rev", type=integer, default=0, help="read as of this revision")
-    add_flag("--keys-only", action="store_true", help="print only the keys")
+    add_flag("--keys-only", action="store_true", help="leave out the values")
     add_flag("--count-only", action="store_true", help="print only the number of keys")
     add_flag("--print-value-only", action="store_true", help="print only the values")
 
@@ -93,9 +98,7 @@ def del_flags(parser: Parser) -> None:
     """Add the flags of del."""
     add_flag = parser.add_argument
     add_flag("--prefix", action="store_true", help="delete all keys with this prefix")
-    add_flag(
-        "--from-key", action="store_true", help="delete all keys greater than or equal to this key"
-    )
+    add_flag("--from-key", action="store_true", help="delete this key and all that sort after it")
     add_flag("--prev-kv", action="store_true", help="print the deleted keys and values")
 
 
@@ -105,13 +108,13 @@ def del_flags(parser: Parser) -> None:
 def put_of(flags: argparse.Namespace, args: list[str]) -> Put:
     """Build a put from the arguments; without a value it is read from standard input."""
     if not args:
-        raise UsageError("put command needs 1 argument and input from stdin or 2 arguments")
+        raise missing("<key>")
     if flags.ignore_value and len(args) > 1:
-        raise UsageError("put command needs only 1 argument when 'ignore-value' is set")
+        raise conflict("--ignore-value", "[value]")
     _warn_of_extra_arguments(args, "a value")
     if len(args) == 1 and "=" in args[0] and not flags.ignore_value and sys.stdin.isatty():
         output.notify(f"warning: the key is {args[0]!r}; separate a key and its value with a space")
-    lease = hexadecimal(flags.lease, "bad lease ID")
+    lease = hexadecimal(flags.lease, "--lease")
     if flags.ignore_value:
         value = b""
     else:
@@ -122,13 +125,9 @@ def put_of(flags: argparse.Namespace, args: list[str]) -> Put:
 def get_of(flags: argparse.Namespace, args: list[str]) -> Range:
     """Build a range request from the arguments."""
     if not args:
-        raise UsageError(
-            "get command needs one argument as key and an optional argument as range_end"
-        )
+        raise missing("<key>")
     if flags.keys_only and flags.count_only:
-        raise UsageError(
-            "`--keys-only` and `--count-only` cannot be set at the same time, choose one"
-        )
+        raise conflict("--keys-only", "--count-only")
     serializable = is_serializable(flags)
     key, end = bounds(args, flags.prefix, flags.from_key)
     order, target = _order(flags.order, flags.sort_by)
@@ -148,9 +147,7 @@ def get_of(flags: argparse.Namespace, args: list[str]) -> Range:
 def del_of(flags: argparse.Namespace, args: list[str]) -> Delete:
     """Build a delete request from the arguments."""
     if not args:
-        raise UsageError(
-            "del command needs one argument as key and an optional argument as range_end"
-        )
+        raise missing("<key>")
     key, end = bounds(args, flags.prefix, flags.from_key)
     return Delete(key, end, flags.prev_kv)
 
@@ -170,11 +167,9 @@ def _warn_of_extra_arguments(args: list[str], what: str) -> None:
 def bounds(args: list[str], prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
     """Return the bounds of a range; an empty end means one key."""
     if prefix and from_key:
-        raise UsageError("`--prefix` and `--from-key` cannot be set at the same time, choose one")
+        raise conflict("--prefix", "--from-key")
     if (prefix or from_key) and len(args) > 1:
-        raise UsageError(
-            "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
-        )
+        raise conflict("--prefix" if prefix else "--from-key", "[range_end]")
     _warn_of_extra_arguments(args, "a key")
     key = encode(args[0])
     if prefix:
@@ -188,9 +183,11 @@ def _order(order: str, sort_by: str) -> tuple[SortOrder, SortTarget]:
     orders = {"": SortOrder.NONE, "ASCEND": SortOrder.ASCEND, "DESCEND": SortOrder.DESCEND}
     direction = orders.get(order.upper())
     if direction is None:
-        raise CommandError(f"bad sort order {order}", UNSUPPORTED)
+        raise CommandError(f"--order: must be ASCEND or DESCEND, not {order!r}", UNSUPPORTED)
     if sort_by.upper() not in ("", *_SORTS):
-        raise CommandError(f"bad sort target {sort_by}", UNSUPPORTED)
+        raise CommandError(
+            f"--sort-by: must be one of {', '.join(_SORTS)}, not {sort_by!r}", UNSUPPORTED
+        )
     target = _SORTS[sort_by.upper() or "KEY"]
     if direction is SortOrder.NONE and target != SortTarget.KEY:
         direction = SortOrder.ASCEND
@@ -220,7 +217,7 @@ async def get(context: Context) -> None:
     flags = context.flags
     op = get_of(flags, context.args)
     if flags.print_value_only and context.write_out != "simple":
-        raise UsageError("print-value-only is only for `--write-out=simple`")
+        raise conflict("--print-value-only", f"--write-out={context.write_out}")
     sort_by: Any = SortTarget(op.sort_target).name.lower()
     async with context.client() as client:
         result = await client.kv.range(

@@ -38,17 +38,16 @@ def add(command_set: CommandSet) -> None:
     keep.add_argument("--once", action="store_true", help="renew the lease once and exit")
 
 
-def _id(context: Context, complaint: str) -> int:
-    [text] = context.arguments(1, 1, complaint)
-    return hexadecimal(text, "bad lease ID arg")
+def _id(context: Context) -> int:
+    [text] = context.arguments(1, 1)
+    return hexadecimal(text, "<id>")
 
 
 async def grant(context: Context) -> None:
     """Create a lease."""
-    [text] = context.arguments(1, 1, "lease grant command needs TTL argument")
+    [text] = context.arguments(1, 1)
     if not re.fullmatch(r"[+-]?\d+", text):
-        parsing = f'strconv.ParseInt: parsing "{text}": invalid syntax'
-        raise UsageError(f"bad TTL ({parsing})")
+        raise UsageError(f"<ttl>: {text!r} is not a whole number of seconds")
     async with context.client() as client:
         try:
             lease = await client.leases.grant(max(int(text), SHORTEST_SECONDS), keepalive=False)
@@ -72,7 +71,7 @@ def _print_ttl(
 
 async def revoke(context: Context) -> None:
     """Revoke a lease."""
-    lease = _id(context, "lease revoke command needs 1 argument")
+    lease = _id(context)
     async with context.client() as client:
         try:
             result = await client.leases.revoke(lease)
@@ -87,7 +86,7 @@ async def revoke(context: Context) -> None:
 
 async def timetolive(context: Context) -> None:
     """Show the remaining time to live of a lease."""
-    lease = _id(context, "lease timetolive command needs lease ID as argument")
+    lease = _id(context)
     async with context.client() as client:
         info = await client.leases.ttl(lease, keys=context.flags.keys)
         gone = info.remaining_ms < 0
@@ -112,7 +111,7 @@ async def timetolive(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the leases."""
-    context.arguments(0, 0, "lease list command takes no arguments")
+    context.arguments(0, 0)
     async with context.client() as client:
         leases = await client.leases.list()
         if context.is_json:
@@ -128,7 +127,7 @@ async def list_all(context: Context) -> None:
 
 async def keep_alive(context: Context) -> None:
     """Renew a lease, once or until it ends."""
-    lease = _id(context, "lease keep-alive command needs lease ID as argument")
+    lease = _id(context)
     async with context.client() as client:
         try:
             while True:

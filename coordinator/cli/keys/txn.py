@@ -92,18 +92,23 @@ def words(line: str) -> list[str]:
     return parsed
 
 
+def _bad_line(kind: str, line: str, reason: str) -> CommandError:
+    return CommandError(f"cannot read the {kind} `{line}`: {reason}", BAD_INPUT)
+
+
 def compare_of(line: str) -> Compare:
     """Parse a comparison such as ``mod("key1") > "0"``."""
     match = _COMPARE.match(line)
     if match is None:
-        raise CommandError(f"malformed comparison: {line}", BAD_INPUT)
+        raise _bad_line("comparison", line, 'write it like mod("key") > "0"')
     target = _TARGETS.get(match[1].lower())
     if target is None:
-        raise CommandError(f"malformed comparison: {line} (unknown target {match[1]})", BAD_INPUT)
+        reason = f"{match[1]} is not one of {', '.join(_TARGETS)}"
+        raise _bad_line("comparison", line, reason)
     relation = _RELATIONS.get(match[3])
     if relation is None:
         reason = f"unknown operator {match[3]}; use one of {', '.join(_RELATIONS)}"
-        raise CommandError(f"malformed comparison: {line} ({reason})", BAD_INPUT)
+        raise _bad_line("comparison", line, reason)
     key, value = kv.encode(unquote(match[2])), unquote(match[4])
     if target == CompareTarget.VALUE:
         return Compare(target, relation, key, value=kv.encode(value))
@@ -112,7 +117,7 @@ def compare_of(line: str) -> Compare:
     except ValueError:
         number = 1 << 63
     if not -(1 << 63) <= number < 1 << 63:
-        raise CommandError(f"invalid txn compare request: {line}", BAD_INPUT)
+        raise _bad_line("comparison", line, f"{value!r} is not a 64-bit integer")
     return Compare(target, relation, key, number)
 
 
@@ -121,11 +126,11 @@ def op_of(line: str) -> Op:
     try:
         name, *rest = words(line) or [""]
     except CommandError as error:
-        raise CommandError(f"invalid txn request: {line} ({error})", BAD_INPUT) from None
+        raise _bad_line("operation", line, str(error)) from None
     name = name.lower()
     kind = _OPS.get(name)
     if kind is None:
-        raise CommandError(f"invalid txn request: {line}", BAD_INPUT)
+        raise _bad_line("operation", line, f"it must start with one of {', '.join(_OPS)}")
     add_flags, make = kind
     parser = Parser(prog=name, add_help=False)
     add_flags(parser)
@@ -137,7 +142,7 @@ def op_of(line: str) -> Op:
             output.notify("Warning: --print-value-only is ignored in a transaction")
         return make(flags, flags.args)
     except CommandError as error:
-        raise CommandError(f"invalid txn request: {line} ({error})", BAD_INPUT) from None
+        raise _bad_line("operation", line, str(error)) from None
 
 
 _OPS: dict[str, tuple[Callable[[Parser], None], Callable[[argparse.Namespace, list[str]], Op]]] = {
@@ -160,7 +165,7 @@ def _parse_line(parse: Callable[[str], T], line: str) -> T:
 
 async def run(context: Context) -> None:
     """Read a transaction, run it, and print the results."""
-    context.arguments(0, 0, "txn command does not accept argument")
+    context.arguments(0, 0)
 
     def prompt(text: str) -> None:
         if context.flags.interactive:

@@ -18,9 +18,10 @@ from typing import TYPE_CHECKING
 from coordinator.cli import fields, output
 from coordinator.cli.child import Child
 from coordinator.cli.command import CommandSet, Context, Parser, split_at_dashes
-from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
+from coordinator.cli.errors import BAD_INPUT, CommandError
 from coordinator.cli.keys import kv
 from coordinator.cli.keys.txn import words
+from coordinator.cli.usage import missing, surplus
 from coordinator.cli.values import integer
 from coordinator_sdk import Client, Compacted, CoordinatorError
 from coordinator_sdk import Event as KeyEvent
@@ -49,7 +50,7 @@ class WatchSpec:
 def add(command_set: CommandSet) -> None:
     """Add the command."""
     usage = "<key> [range_end] [-- command [arguments]]"
-    summary = "watch a key or a range of keys for changes"
+    summary = "print the changes of keys as they happen"
     parser = command_set.command("watch", run, usage, summary, 0, formats=fields.FORMATS)
     watch_flags(parser)
     parser.add_argument(
@@ -61,9 +62,7 @@ def watch_flags(parser: Parser) -> None:
     """Add the flags of a single watch."""
     add_flag = parser.add_argument
     add_flag("--prefix", action="store_true", help="watch all keys with this prefix")
-    add_flag(
-        "--from-key", action="store_true", help="watch all keys greater than or equal to this key"
-    )
+    add_flag("--from-key", action="store_true", help="watch this key and all that sort after it")
     add_flag("--prev-kv", action="store_true", help="also print the previous key and value")
     add_flag("--rev", type=integer, default=0, help="start at this revision")
 
@@ -72,11 +71,13 @@ def spec_of(flags: Namespace) -> WatchSpec:
     """Parse the arguments of a watch; key and range end may come from the environment."""
     keys, command = split_at_dashes(flags)
     if flags.dashed is not None and not command:
-        raise UsageError("empty command argument given")
+        raise missing("after --", "give the command to run for each event")
     if not keys:
         keys = _environment()
-    if not 1 <= len(keys) <= 2:
-        raise UsageError("bad number of arguments")
+    if not keys:
+        raise missing("<key>")
+    if len(keys) > 2:
+        raise surplus(keys[2])
     key, end = kv.bounds(keys, flags.prefix, flags.from_key)
     return WatchSpec(key, end, max(flags.rev, 0), flags.prev_kv, command)
 
@@ -296,10 +297,10 @@ def _parse_line(line: str) -> WatchSpec | str | None:
         if arguments == [PROGRESS]:
             return PROGRESS
         if arguments[0] != "watch":
-            raise CommandError("only support watch")
+            raise CommandError(f"a line must start with `watch`, or be `{PROGRESS}`")
         parser = Parser(prog="watch", add_help=False)
         watch_flags(parser)
         return spec_of(parser.parse_known_args(arguments[1:])[0])
     except CommandError as error:
-        output.notify(f"Invalid command {line!r} ({error})")
+        output.notify(f"Skipped {line!r}: {error}")
         return None
