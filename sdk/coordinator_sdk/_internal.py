@@ -18,6 +18,11 @@ def connection_of(client: Client) -> ClusterConnection:
     return client._link
 
 
+def use_only_given_endpoints(client: Client) -> None:
+    """Keep a client that has not connected yet from failing over to other members."""
+    client._link._rotation.learns = False
+
+
 async def disconnect(client: Client) -> None:
     """Close a client, and leave its sessions to their TTL."""
     await client._link.stop()

@@ -163,6 +163,18 @@ async def test_a_member_that_cannot_dial_is_blamed(with_network: tuple[Scene, Ne
     assert "no_link" in scene.faulty.log.read_text()
 
 
+async def test_no_other_member_answers_for_an_endpoint(with_network: tuple[Scene, Network]) -> None:
+    """A client would fail over, and the command would report the healthy member's answer."""
+    scene, network = with_network
+    network.block_dialing(scene.faulty.name)
+    await scene.doctor("not serving")
+    arguments = ("--user", "root:secret", "endpoint", "health", "--cluster", "-w", "json")
+    done = await asyncio.to_thread(Ctl(scene.healthy.url).run, *arguments)
+    unhealthy = {each["endpoint"]: each for each in json.loads(done.stdout) if not each["health"]}
+    assert (done.returncode, list(unhealthy)) == (1, [scene.faulty.url])
+    assert "not serving" in unhealthy[scene.faulty.url]["error"]
+
+
 async def test_a_cut_off_member_speaks_only_for_itself(with_network: tuple[Scene, Network]) -> None:
     """Its lost leader and its lost peers are not presented as the cluster's."""
     scene, network = with_network

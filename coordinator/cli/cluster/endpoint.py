@@ -12,7 +12,7 @@ from coordinator.cli import fields, output, tables
 from coordinator.cli.cluster.standby_wait import wait_for_standbys
 from coordinator.cli.errors import ERROR, REFUSALS, message_of, message_with_hint
 from coordinator.cli.values import integer, seconds
-from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
+from coordinator_sdk import TLS, CoordinatorError, NoLeader, PermissionDenied, _internal
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -81,7 +81,10 @@ async def ask_each(
 
     async def ask_endpoint(endpoint: str) -> T | CoordinatorError:
         try:
-            async with context.client(endpoint) as client:
+            client = context.client(endpoint)
+            # After a failover, another member's answer would be reported as this endpoint's.
+            _internal.use_only_given_endpoints(client)
+            async with client:
                 return await ask(client)
         except CoordinatorError as error:
             return error
@@ -201,6 +204,8 @@ async def health(context: Context) -> int:
     results = []
     for endpoint, took in answers:
         reason = message_of(took) if isinstance(took, CoordinatorError) else ""
+        if isinstance(took, NoLeader):  # The error does not say that only this member is at fault.
+            reason = await asyncio.to_thread(_why_not_ready, context, endpoint) or reason
         taken = time.monotonic() - begun if isinstance(took, CoordinatorError) else took
         results.append((endpoint, reason, f"{taken * 1000:.6g}ms"))
     if context.is_json:

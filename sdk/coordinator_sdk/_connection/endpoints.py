@@ -84,6 +84,8 @@ class Rotation:
 
     def __init__(self, given: Iterable[Endpoint]) -> None:
         self.given = list(given)
+        self.learns = True
+        """Whether the URLs that the cluster reports are used."""
         self._learned: list[Endpoint] = []
         self._index = 0
         self._is_direct: dict[Endpoint, bool] = {}
@@ -139,6 +141,8 @@ class Rotation:
 
     def learn(self, urls: Iterable[str]) -> None:
         """Replace the learned endpoints by those that the cluster reports; never drop TLS."""
+        if not self.learns:
+            return
         current = self.current()
         secure = all(endpoint.secure for endpoint in self.given)
         urls_known = {endpoint.url for endpoint in self.given}
