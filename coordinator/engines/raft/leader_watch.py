@@ -57,7 +57,8 @@ class LeaderWatch(ServingState):
         self._last_leader = (0, 0)
         """The leader and the term at the last tick."""
         self._is_lost = False
-        self._was_silent = False
+        self._grace_until_ms = 0
+        """Until then, the majority may still be answering after a pause of this process."""
 
     def _has_contact(self) -> bool:
         raw = self._raw
@@ -95,6 +96,8 @@ class LeaderWatch(ServingState):
 
     def _measure_silence(self, now_ms: int) -> int:
         self._log_changes()
+        if now_ms - self._now_ms > self._timeout_ms // 4:
+            self._grace_until_ms = now_ms + self._timeout_ms // 2
         self._now_ms = now_ms
         raw, seen_before_ms = self._raw, self._leader_seen_ms
         if self._leader_seen_ms < 0:
@@ -109,11 +112,9 @@ class LeaderWatch(ServingState):
             self._limit_ms = 2 * self._timeout_ms
         is_silent = now_ms - self._leader_seen_ms > self._limit_ms
         if raw.is_leader:
-            # After a process pause, queued frames are read only after the first tick: allow two.
-            self._is_lost = is_silent and self._was_silent
+            self._is_lost = is_silent and (self._is_lost or now_ms > self._grace_until_ms)
         else:
             self._is_lost = not self._has_contact() and (self._is_lost or is_silent)
-        self._was_silent = is_silent
         clock_ns = self._boottime_ns()
         if self._leader_seen_ms != seen_before_ms:
             self._leader_seen_ns = clock_ns - 1_000_000 * (now_ms - self._leader_seen_ms)

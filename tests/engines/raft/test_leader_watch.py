@@ -78,6 +78,17 @@ def test_a_paused_leader_reads_peer_messages_before_giving_up():
     assert not paused.lost_at_ms
 
 
+@pytest.mark.parametrize(("answer_ms", "is_lost"), [(400, False), (700, True)])
+def test_a_pause_of_the_whole_cluster_sends_no_client_away(answer_ms: int, is_lost: bool):
+    """The followers resume too, so they answer only the heartbeats that follow the pause."""
+    paused = Watched(1)
+    paused.pass_ms(1000, 2)
+    paused.now_ms += 4000
+    paused.pass_ms(answer_ms)
+    paused.pass_ms(1000, 2)
+    assert bool(paused.lost_at_ms) == is_lost
+
+
 def test_a_single_member_is_never_leaderless():
     """A cluster of one always has a quorum."""
     alone = Watched(1, voters=1)
