@@ -335,7 +335,7 @@ def test_snapshot_errors_are_one_line(
     (tmp_path / "full" / "thesis.txt").write_text("do not touch")
     path, new = str(backup), str(tmp_path / "new")
     for args, text in (
-        (("save",), "takes one argument"),
+        (("save",), "missing argument <file>"),
         (
             ("save", str(tmp_path / "nowhere" / "b.db")),
             f"cannot write {tmp_path / 'nowhere' / 'b.db'}: No such file",
