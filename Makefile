@@ -167,7 +167,7 @@ ci: ## Run the CI checks
 	@exec .ci/run
 
 .PHONY: test-nightly
-test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator mutations fuzzing drills programs agent kubernetes-login image install leaks variants coverage"
+test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator mutations fuzzing drills recipes programs agent kubernetes-login image install leaks variants coverage"
 	@exec .ci/nightly $(PARTS)
 
 # ---------------------------------------------------------------- measuring and hunting

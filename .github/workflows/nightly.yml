@@ -19,6 +19,7 @@ jobs:
           - test-nightly PARTS=mutations
           - test-nightly PARTS=fuzzing
           - test-nightly PARTS=drills
+          - test-nightly PARTS=recipes
           - test-nightly PARTS=postgres
           - test-nightly PARTS=etcd
           - test-nightly PARTS=programs

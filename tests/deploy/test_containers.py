@@ -16,7 +16,7 @@ NAMESPACE = "default"
 USER = 10001
 PASSWORD = "correct horse battery"
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.nightly, pytest.mark.timeout(1200)]
 
 
 def test_the_image_serves(image: Image, tmp_path: Path) -> None:

@@ -86,9 +86,7 @@ def check(programs: Path, folder: Path) -> None:
         run(programs / "coordctl", "--endpoints", url, "put", "greeting", "hello", cwd=folder)
 
 
-@pytest.mark.parametrize(
-    "tool", [pytest.param(tool, marks=() if tool == "pip" else VARIANT) for tool in WAYS]
-)
+@pytest.mark.parametrize("tool", [pytest.param(tool, marks=VARIANT) for tool in WAYS])
 def test_install_from_the_repository(
     tool: str, address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

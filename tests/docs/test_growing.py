@@ -12,6 +12,7 @@ from tests.drill.production.machines import Site
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(600)
 def test_a_single_server_grows_into_a_cluster(tmp_path: Path, repository: Path) -> None:

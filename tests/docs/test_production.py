@@ -32,6 +32,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(600)
 class TestRecipes:

@@ -7,7 +7,7 @@ import pytest
 from tests.dashboard.browser import headless_program
 from tests.drill.dashboard import Scale, dashboard
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.nightly, pytest.mark.timeout(180)]
 
 
 async def test_the_dashboard_drill_passes(tmp_path: Path) -> None:

@@ -60,6 +60,7 @@ def test_loop_disk_loses_unsynced_data_on_power_cut(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("kind", ["best", "cached"])
@@ -76,6 +77,7 @@ async def test_power_cuts_lose_nothing_acknowledged(
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_a_killed_leader_causes_only_a_short_outage(tmp_path: Path):
@@ -88,6 +90,7 @@ async def test_a_killed_leader_causes_only_a_short_outage(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_deployments_cost_no_request(tmp_path: Path):
@@ -99,6 +102,7 @@ async def test_deployments_cost_no_request(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_a_leader_that_is_cut_off_answers_nothing(tmp_path: Path):
@@ -112,6 +116,7 @@ async def test_a_leader_that_is_cut_off_answers_nothing(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_paused_members_cost_no_client_its_lock(tmp_path: Path):
@@ -124,6 +129,7 @@ async def test_paused_members_cost_no_client_its_lock(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_the_toolbox_keeps_its_promises_among_faults(tmp_path: Path):
@@ -135,6 +141,7 @@ async def test_the_toolbox_keeps_its_promises_among_faults(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_messages_are_handled_once_among_faults(tmp_path: Path):
@@ -146,6 +153,7 @@ async def test_messages_are_handled_once_among_faults(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(120)
 async def test_malformed_requests_are_refused_cheaply(tmp_path: Path):
@@ -160,6 +168,7 @@ async def test_malformed_requests_are_refused_cheaply(tmp_path: Path):
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_replicas_on_etcd_keep_their_promises_among_faults(tmp_path: Path):
@@ -174,6 +183,7 @@ async def test_replicas_on_etcd_keep_their_promises_among_faults(tmp_path: Path)
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_a_log_on_etcd_keeps_its_promises_among_faults(tmp_path: Path):

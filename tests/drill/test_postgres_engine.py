@@ -12,6 +12,7 @@ from tests.drill.postgres_events import postgres_events
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(400)
 async def test_replicas_on_postgresql_lose_nothing(tmp_path: Path) -> None:
@@ -28,6 +29,7 @@ async def test_replicas_on_postgresql_lose_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(300)
 async def test_ordinary_database_events_need_no_operator(tmp_path: Path) -> None:

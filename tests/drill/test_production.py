@@ -64,6 +64,7 @@ def test_only_steady_growth_counts():
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.process
 @pytest.mark.timeout(900)
 def test_the_short_rehearsal_passes(tmp_path):

@@ -12,7 +12,7 @@ import pytest
 from tests.leaks.census import Census
 
 SIZES: Final = [
-    pytest.param(200, marks=[pytest.mark.slow, pytest.mark.timeout(300)]),
+    pytest.param(200, marks=[pytest.mark.slow, pytest.mark.nightly, pytest.mark.timeout(300)]),
     pytest.param(3000, marks=[pytest.mark.slow, pytest.mark.nightly, pytest.mark.timeout(1800)]),
 ]
 """The number of repetitions in the batch that is measured."""

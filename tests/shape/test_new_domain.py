@@ -53,6 +53,7 @@ def test_an_already_released_format_is_detected(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(900)
 def test_a_generated_domain_passes_all_checks(tmp_path: Path) -> None:
     """In a copy of the checkout, a new domain passes the checks of style, types and shape, its own
