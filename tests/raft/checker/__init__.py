@@ -1,0 +1,1 @@
+"""Searches for schedules in which Raft cores break the peer protocol's safety rules."""
