@@ -346,7 +346,9 @@ def raft_storage(machine: Machine, contents: LogContents) -> ReplicaLog:
         )
     memory.apply_snapshot(Snapshot(b"", SnapshotMetadata(machine.conf_state, index, term)))
     memory.append(contents.entries)
-    memory.set_hard_state(
-        HardState(max(hard.term, machine.term), hard.vote, max(hard.commit, machine.index))
-    )
+    # A leader appends a change only when the previous one is committed. The stored commit
+    # index may lag, and a member that is two changes behind could be elected beside another leader.
+    changes = [entry.index for entry in contents.entries if entry.type]
+    committed = max(hard.commit, machine.index, *changes[-2:-1])
+    memory.set_hard_state(HardState(max(hard.term, machine.term), hard.vote, committed))
     return memory

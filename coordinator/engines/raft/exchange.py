@@ -327,12 +327,22 @@ class Peers:
             return
         if message.from_ != member and message.type not in _FORWARDED:
             return
+        if message.type is MessageType.MSG_READ_INDEX and self._is_unsure_of_commit():
+            return  # The learner asks again.
         try:
             self.raw.step(message)
         except (ProposalDropped, StepLocalMessage, StepPeerNotFound):
             return
         if message.type is MSG_PRE_VOTE:
             self.failover.on_pre_vote(message)
+
+    def _is_unsure_of_commit(self) -> bool:
+        """Return whether this is a sole voter that has not committed in its term.
+
+        After a crash, its commit index may be too low, but the core would answer a read with it.
+        """
+        is_sole_voter = self._machine.conf_state.voters == (self.identity.member_id,)
+        return is_sole_voter and not self.raw.raft.committed_in_term()
 
     def linked(self, member: int) -> None:
         """Send what has been waiting for the link to a member, which is now up."""
