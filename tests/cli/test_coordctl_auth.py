@@ -247,8 +247,10 @@ def test_a_missing_password_is_prompted_for(guarded: CoordinatorProcess) -> None
     assert got[1] == "asked\nvalue\n"
     assert run_at(guarded.url, "--user=root", "get", "asked")[::2] == (
         128,
-        "Password: \nError: no password was entered for user 'root'\n"
-        "Usage: coordctl get [flags] <key> [range_end]\n",
+        (
+            "Password: \nError: no password was entered for user 'root'\n"
+            "Usage: coordctl get [flags] <key> [range_end]\n"
+        ),
     )
     assert run_at(guarded.url, "--user=root", "version")[2] == (
         "Warning: --user is ignored by this command, which does not connect to a member\n"
