@@ -1,10 +1,12 @@
 """After a crash, the stored commit index may lag behind the entries that were committed."""
 
 from types import SimpleNamespace
+from typing import Any
 
 from coordinator.config import Config
 from coordinator.engines.raft import boot
 from coordinator.raft import RawNode
+from coordinator.storage.identity import MemberIdentity
 from coordinator.wire.peer import PeerFrame
 from coordinator.wire.raft import Entry, EntryType, HardState, Message, MessageType
 from coordinator_sdk.protocol.kv import Put
@@ -19,7 +21,7 @@ def test_all_but_the_last_membership_change_count_as_committed():
     machine = new_machine(voters=(1, 2, 3))
     change, command = EntryType.CONF_CHANGE_V2, EntryType.NORMAL
     types = (change, command, change, command, change)
-    contents = SimpleNamespace(
+    contents: Any = SimpleNamespace(
         boundary_index=1,
         boundary_term=1,
         hard_state=HardState(2, 0, 1),
@@ -37,7 +39,7 @@ def test_a_restarted_sole_voter_answers_no_learner_before_its_first_commit():
     member.start(campaigns=False)
     replica, peers = member.replica, One().peers
     peers.replica, peers.raw = replica, raw_of(replica)
-    peers.identity = SimpleNamespace(member_id=MEMBER)
+    peers.identity = MemberIdentity(member_id=MEMBER, directory_id=1, cluster_id=1)
     request = Message(MessageType.MSG_READ_INDEX, MEMBER, 2, entries=[Entry(data=b"read")])
     raw_of(replica).campaign()
     answers = []

@@ -58,21 +58,26 @@ def clone(value: T) -> T:
         new = copies.get(id(old))
         if new is not None:
             return new
-        if kind in (list, tuple, set):
-            new = type(old)(copy_all(old))
+        if kind is list:
+            new = copy_all(old)
+        elif kind is tuple:
+            new = tuple(copy_all(old))
+        elif kind is set:
+            new = set(old)
         elif kind is deque:
             new = deque(copy_all(old), old.maxlen)
         elif kind is dict:
             new = dict(zip(old, copy_all(old.values()), strict=True))
-        elif isinstance(old, tuple):
-            new = type(old)(*copy_all(old))
+        elif hasattr(old, "_make"):  # A named tuple.
+            new = old._make(copy_all(old))
         elif isinstance(old, msgspec.Struct):
             values = copy_all(msgspec.structs.astuple(old))
             new = type(old)(**dict(zip(old.__struct_fields__, values, strict=True)))
         elif kind is types.MethodType:
-            new = types.MethodType(old.__func__, copy(old.__self__))
+            new = types.MethodType(old.__func__, copy_all([old.__self__])[0])
         elif kind is functools.partial:
-            new = functools.partial(*copy_all((old.func, *old.args)), **copy(old.keywords))
+            function, *arguments = copy_all((old.func, *old.args))
+            new = functools.partial(function, *arguments, **copy(old.keywords))
         else:
             new = copies[id(old)] = object.__new__(kind)
             for name, each in _attributes(old):
@@ -102,7 +107,7 @@ def fingerprint(value: object) -> Hashable:
         if isinstance(each, msgspec.Struct):
             return (kind, freeze_all(msgspec.structs.astuple(each)))
         if kind is types.MethodType:
-            return (each.__func__, freeze(each.__self__))
+            return freeze_all((each.__func__, each.__self__))
         if kind is functools.partial:
             return freeze_all((each.func, each.args, each.keywords))
         if id(each) in seen:
