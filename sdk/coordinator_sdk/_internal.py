@@ -20,7 +20,7 @@ def connection_of(client: Client) -> ClusterConnection:
 
 def use_only_given_endpoints(client: Client) -> None:
     """Keep a client that has not connected yet from failing over to other members."""
-    client._link._rotation.learns = False
+    client._link.use_only_given_endpoints()
 
 
 async def disconnect(client: Client) -> None:

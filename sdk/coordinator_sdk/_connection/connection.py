@@ -152,6 +152,10 @@ class ClusterConnection(LoopBound):
         """Details if the current member has no leader; None if it has one, or is disconnected."""
         return self._leader_search.state(now())
 
+    def use_only_given_endpoints(self) -> None:
+        """Ignore the endpoints that the cluster reports from now on."""
+        self._rotation.learns = False
+
     # ------------------------------------------------------------- calls
 
     def call(
