@@ -57,6 +57,8 @@ pytestmark = pytest.mark.medium
 
 MIB = 1 << 20
 PADDING = "x" * (few().request_bytes - 1024)
+LARGE_VALUE = bytes(800_000)
+"""Above every limit for untrusted callers, but within that of a shared log."""
 REFUSALS = {"unauthenticated", "permission_denied", "request_too_large"}
 
 
@@ -227,7 +229,7 @@ async def test_no_small_request_reaches_the_log(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("is_one_message", [True, False])
 async def test_a_large_request_may_follow_a_login(tmp_path: Path, is_one_message: bool) -> None:
-    requests = Login("root", PASSWORD), Hello(), Put(b"k", PADDING.encode())
+    requests = Login("root", PASSWORD), Hello(), Put(b"k", LARGE_VALUE)
     async with guarded(tmp_path) as server, server.member.web_socket(greet=False) as socket:
         for message in [requests] if is_one_message else zip(requests):
             await socket.send(*message)
@@ -243,7 +245,7 @@ async def test_a_client_repeats_a_large_request_after_its_login_has_ended(tmp_pa
         (connection,) = server.member.serving.websockets
         connection.identify = None
         connection.set_caller(Caller(origin=connection.caller.origin))
-        await client.kv.put("k", PADDING)
+        await client.kv.put("k", LARGE_VALUE)
         assert connection.caller.actor == "root"
 
 
