@@ -131,6 +131,9 @@ class SteppedMember:
         if campaigns:
             raw_of(self.replica).campaign()
             self.settle()
+            if not self.replica.is_leader:  # It had to apply a membership change first.
+                raw_of(self.replica).campaign()
+                self.settle()
             assert self.replica.is_leader
             if self.machine.format < self._first_format:
                 self.upgrade(self._first_format)
