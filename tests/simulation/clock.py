@@ -13,6 +13,7 @@ import contextvars
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
+from heapq import heappop, heappush
 from typing import Any
 
 from coordinator.wire.command import FORMAT
@@ -30,32 +31,35 @@ class NoEnd(Exception):
 
 TURNS_MAX = 400_000
 """Turns of the event loop in one run; a run takes less than a quarter of that."""
+PURGE_TIMERS_MIN = 1024
+RESOLUTION_SECONDS = 1e-6
+"""Timers that are due within this time of each other run in the same turn."""
 
 
-class _Selector:
-    """Lets time pass instead of waiting for files."""
+class _Handle:
+    """A scheduled callback. It is much cheaper than asyncio's, and a run has a million of them."""
 
-    def __init__(self, loop: VirtualLoop, turns_max: int) -> None:
-        self._loop = loop
-        self._turns = 0
-        self._turns_max = turns_max
+    __slots__ = ("args", "callback", "context", "due")
 
-    def select(self, timeout: float | None) -> list[Any]:
-        if timeout is None:
-            raise NothingLeft
-        self._turns += 1
-        if self._turns == self._turns_max:
-            raise NoEnd
-        if timeout > 0:
-            self._loop.now += timeout
-        return []
+    callback: Callable[..., Any] | None
+    args: tuple[Any, ...]
+    context: contextvars.Context
+    due: float
 
-    def close(self) -> None:
-        pass
+    def cancel(self) -> None:
+        self.callback, self.args = None, ()
+
+    def cancelled(self) -> bool:
+        return self.callback is None
+
+    def when(self) -> float:
+        return self.due
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
     """An event loop whose clock jumps to the next thing to do.
+
+    A callback that was scheduled inside a `Life` runs only while that life lasts.
 
     Attributes:
         now: Virtual seconds.
@@ -64,10 +68,14 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def __init__(self, turns_max: int = TURNS_MAX) -> None:
         super().__init__()
         self.now = 1000.0
+        self._turns_left = turns_max
+        self._due: deque[_Handle] = deque()
+        self._timers: list[tuple[float, int, _Handle]] = []
         self._timers_made = 0
-        self._selector = _Selector(self, turns_max)
-        self._clock_resolution = 1e-6
+        self._purge_size = PURGE_TIMERS_MIN
         self.set_exception_handler(_ignore)
+
+    get_debug = staticmethod(bool)  # type: ignore[assignment]  # Every new future asks.
 
     def time(self) -> float:
         """Give the virtual time in seconds."""
@@ -78,14 +86,25 @@ class VirtualLoop(asyncio.BaseEventLoop):
         callback: Callable[..., Any],
         *args: Any,
         context: contextvars.Context | None = None,
-    ) -> asyncio.Handle:
-        """As always, but inside a life only while it lasts."""
-        life = _life_of(context)
-        if life is not None:
-            callback, args = partial(life.run, callback, *args), ()
-        return super().call_soon(callback, *args, context=context)
+    ) -> _Handle:
+        """Run a callback in the next turn."""
+        handle = _Handle()
+        handle.callback, handle.args = callback, args
+        handle.context = contextvars.copy_context() if context is None else context
+        self._due.append(handle)
+        return handle
 
     call_soon_threadsafe = call_soon  # type: ignore[assignment]
+
+    def call_later(  # type: ignore[override]
+        self,
+        delay: float,
+        callback: Callable[..., Any],
+        *args: Any,
+        context: contextvars.Context | None = None,
+    ) -> _Handle:
+        """Run a callback after some virtual seconds."""
+        return self._add_timer(self.now + delay, callback, args, context)
 
     def call_at(  # type: ignore[override]
         self,
@@ -93,15 +112,65 @@ class VirtualLoop(asyncio.BaseEventLoop):
         callback: Callable[..., Any],
         *args: Any,
         context: contextvars.Context | None = None,
-    ) -> asyncio.TimerHandle:
-        """As always, but inside a life only while it lasts."""
-        life = _life_of(context)
-        if life is not None:
-            callback, args = partial(life.run, callback, *args), ()
+    ) -> _Handle:
+        """Run a callback at a virtual time."""
+        return self._add_timer(when, callback, args, context)
+
+    def _add_timer(
+        self,
+        when: float,
+        callback: Callable[..., Any],
+        args: tuple[Any, ...],
+        context: contextvars.Context | None,
+    ) -> _Handle:
         # What is due at the same moment comes in the order in which it was asked for.
-        self._timers_made += 1
-        when += self._timers_made * 1e-12
-        return super().call_at(when, callback, *args, context=context)
+        self._timers_made = number = self._timers_made + 1
+        handle = _Handle()
+        handle.callback, handle.args, handle.due = callback, args, when + number * 1e-12
+        handle.context = contextvars.copy_context() if context is None else context
+        heappush(self._timers, (handle.due, number, handle))
+        return handle
+
+    def _run_once(self) -> None:
+        """Run one turn: let time pass if nothing is due, and then run everything that is."""
+        due, timers = self._due, self._timers
+        if len(timers) > self._purge_size:
+            timers[:] = sorted(timer for timer in timers if not timer[2].cancelled())
+            self._purge_size = PURGE_TIMERS_MIN + 2 * len(timers)
+        if not due and not self._stopping:  # type: ignore[attr-defined]
+            while timers and timers[0][2].callback is None:
+                heappop(timers)
+            if not timers:
+                raise NothingLeft
+            self.now += max(0.0, timers[0][0] - self.now)
+        self._turns_left -= 1
+        if not self._turns_left:
+            raise NoEnd
+        end = self.now + RESOLUTION_SECONDS
+        while timers and timers[0][0] < end:
+            due.append(heappop(timers)[2])
+        for _ in range(len(due)):
+            handle = due.popleft()
+            callback = handle.callback
+            if callback is None:
+                continue
+            life = handle.context.get(_LIFE)
+            try:
+                if life is None or not (life.is_over or life.is_paused):
+                    handle.context.run(callback, *handle.args)
+                else:
+                    handle.context.run(life.run, callback, *handle.args)
+            except (SystemExit, KeyboardInterrupt):
+                raise
+            except BaseException as error:
+                message = f"Exception in callback {callback!r}"
+                self.call_exception_handler({"message": message, "exception": error})
+
+    def close(self) -> None:
+        """Close the loop, and drop what has not run."""
+        super().close()
+        self._due.clear()
+        self._timers.clear()
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
@@ -114,19 +183,12 @@ class VirtualLoop(asyncio.BaseEventLoop):
             future.set_exception(error)
         return future
 
-    def _process_events(self, event_list: list[Any]) -> None:
-        pass
-
     def _write_to_self(self) -> None:
         pass
 
 
 def _ignore(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Say nothing about tasks that died with their life."""
-
-
-def _life_of(context: contextvars.Context | None) -> Life | None:
-    return _LIFE.get() if context is None else context.get(_LIFE)
 
 
 def current_life() -> Life | None:
@@ -146,7 +208,7 @@ class Life:
         self.reads_format = reads_format
         self.is_over = False
         self._loop = loop
-        self._is_paused = False
+        self.is_paused = False
         self._waiting: deque[Callable[[], Any]] = deque()
         self._at_end: dict[object, Callable[[], None]] = {}
         self._kept: list[Any] = []
@@ -158,7 +220,7 @@ class Life:
         if self.is_over:
             # Kept, because dropping a suspended coroutine would run its clean-up code.
             self._kept.append((callback, *args))
-        elif self._is_paused:
+        elif self.is_paused:
             inside = contextvars.copy_context()
             self._waiting.append(partial(inside.run, self.run, callback, *args))
         else:
@@ -166,7 +228,7 @@ class Life:
 
     def bury(self) -> None:
         """After the run: let clean-up code run after all, now that it changes nothing any more."""
-        self.is_over = self._is_paused = False
+        self.is_over = self.is_paused = False
         left: list[Callable[[], Any]] = list(self._waiting)
         left += [partial(each[0], *each[1:]) for each in self._kept if isinstance(each, tuple)]
         self._waiting.clear()
@@ -186,12 +248,12 @@ class Life:
 
     def pause(self, seconds: float) -> None:
         """Let nothing of this life run for a while; its clocks go on."""
-        if not self._is_paused and not self.is_over:
-            self._is_paused = True
+        if not self.is_paused and not self.is_over:
+            self.is_paused = True
             self._loop.call_later(seconds, self._resume)
 
     def _resume(self) -> None:
-        self._is_paused = False
+        self.is_paused = False
         waiting, self._waiting = self._waiting, deque()
         while waiting:
             waiting.popleft()()
