@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import deque
+from typing import Any
 
 from coordinator.raft import Log, RaftCore
 from coordinator.state.machine import membership
@@ -74,11 +75,11 @@ class Member:
         )
         self.is_disk_stalled = False
         self.is_applying = True
-        self.writes = deque()
-        self.unapplied = deque()
+        self.writes: deque[Any] = deque()
+        self.unapplied: deque[Entry] = deque()
         self.applied = []
         self.reads = []
-        self.timer_ms = None
+        self.timer_ms: Any = None
 
     @property
     def terms(self):

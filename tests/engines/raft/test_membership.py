@@ -232,7 +232,10 @@ def test_leadership_moves_to_the_longest_log_by_default():
     group.execute(Put(b"a", b"1"))
     group.down = set()
     core = core_of(group.leader)
-    assert core.match_of(2) < core.match_of(3)
+    lagging, current = core.match_of(2), core.match_of(3)
+    assert lagging is not None
+    assert current is not None
+    assert lagging < current
     assert transfer(group) == [3]
     group.down = {1}
     assert transfer(group, member=3) == [2]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
@@ -247,9 +248,10 @@ def test_an_unreadable_frame_is_ignored():
         Message(MessageType.MSG_HEARTBEAT, 1, 3, 9),
         Message(MessageType.MSG_HEARTBEAT, 3, 2, 9),
         Message(MessageType.MSG_SNAP, 1, 2, 9),
-        Message(2, 1, 2, 0, entries=[Entry(data=b"x")]),
-        Message(0, 1, 2),
-        Message(10, 1, 2),
+        # These types have no name here, because members never send them.
+        Message(cast("MessageType", 2), 1, 2, 0, entries=[Entry(data=b"x")]),
+        Message(cast("MessageType", 0), 1, 2),
+        Message(cast("MessageType", 10), 1, 2),
         Message(MessageType.MSG_APP_RESP, 1, 9, 2),
     ],
 )
