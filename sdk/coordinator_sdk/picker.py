@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from ._base.arguments import to_str_list
+from ._base.filters import VersionFilter
 from ._connection.clock import now as _now
 from ._connection.process import generator
 from .errors import InvalidRequest, NoInstance
+from .protocol._filters import unmet_tags
 from .protocol.services import PASSING, WARNING, Instance
 
 if TYPE_CHECKING:
@@ -98,13 +100,14 @@ class Picker:
             service: Name of the service.
             find: Returns all its instances by id; must return a new mapping after every change.
             zone: The caller's zone; instances in it are preferred.
-            tags: Only instances that have all of these tags are chosen.
-            version: Only instances of this version are chosen.
+            tags: Only instances that match are chosen; see `Services.discover`.
+            version: Only instances that match are chosen; see `Services.discover`.
             now: Returns the time, in seconds.
             random: Returns a number from 0 to 1.
         """
         self._service, self._find, self._zone = service, find, zone
         self._tags, self._version = to_str_list(tags, "tags"), version
+        self._has_version = VersionFilter(version)
         self._now, self._random = now, random
         self._lock = RLock()  # Reentrant: the garbage collector may end a `Pick` at any point.
         self._loads: dict[str, _Load] = {}
@@ -171,6 +174,9 @@ class Picker:
 
     def _record_unreachable(self, instance: Instance) -> None:
         """Let a subclass know that an instance did not accept a connection."""
+
+    def _record_success(self, instance: Instance) -> None:
+        """Let a subclass know that an instance has understood a call, and carried it out."""
 
     def hosts(self) -> list[str]:
         """Return the ``host:port`` of every available instance, the preferred zone first.
@@ -338,11 +344,11 @@ class Picker:
 
     def _why_unwanted(self, instance: Instance) -> str:
         """Return which of the wanted version and tags an instance lacks; empty if none."""
-        if self._version and instance.version != self._version:
+        if self._version and not self._has_version(instance):
             return f"does not have version {self._version!r}"
-        for tag in self._tags:
-            if tag not in instance.tags:
-                return f"lacks the tag {tag!r}"
+        if self._tags and (unmet := unmet_tags(self._tags, instance)):
+            tag = unmet[0]
+            return f"has the tag {tag[1:]!r}" if tag.startswith("!") else f"lacks the tag {tag!r}"
         return ""
 
     def _why_none(self, tried: Mapping[str, str]) -> str:
@@ -424,6 +430,10 @@ class Pick:
             self._response_seconds = at - self._waiting_since
         self._waiting_since = at
         return self._response_seconds
+
+    def _record_success(self) -> None:
+        """Note that the response reports success, which another service would hardly do."""
+        self._picker._record_success(self.instance)
 
     def _abandon(self) -> None:
         """End a call that was cancelled while it waited for the instance."""

@@ -7,6 +7,7 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk._connection.connection import now
+from coordinator_sdk.protocol._filters import status_filter
 from coordinator_sdk.protocol.services import (
     PASSING,
     Instance,
@@ -46,7 +47,7 @@ def test_a_service_watch_stays_cheap_and_sorted() -> None:
     filtered by status, and yielded only if it differs."""
     steps = []
     for count in (10, 5000):
-        stream = InstancesStream("default", "web", [PASSING])
+        stream = InstancesStream("default", "web", status_filter([PASSING]))
 
         def deliver(item: ServiceSnapshot | ServiceChange, stream=stream) -> int:
             raw = msgspec.Raw(msgspec.msgpack.encode(item))

@@ -34,6 +34,7 @@ from coordinator.domains.services.totals import ServiceTally
 from coordinator.node.node import Node
 from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk import errors
+from coordinator_sdk.protocol._filters import ANY_STATUS, version_filter
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.services import (
     DRAINING,
@@ -81,10 +82,10 @@ def _check_discover(request: ServiceDiscover) -> None:
     check_tags(request.tags)
     check_metadata(request.metadata)
     for index, status in enumerate(request.statuses):
-        if status != model.ANY_STATUS:
+        if status != ANY_STATUS:
             check_choice(f"statuses[{index}]", status, STATUSES)
     try:
-        model.version_filter(request.version)
+        version_filter(request.version)
     except ValueError as error:
         raise invalid("version", str(error)) from None
 

@@ -1,4 +1,4 @@
-"""The records and keys of service instances, and the filters of discovery. Pure.
+"""The records and keys of service instances, and the queries that read them. Pure.
 
 One record per instance, ``(namespace, services, instance, service, instance)``, attached to its
 session. The value is a `StoredInstance`, with ``session`` and ``revision`` left 0: those
@@ -17,15 +17,14 @@ of all namespaces: ``("", services, probe, namespace, service, instance)``.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterator, Sequence
-from operator import eq, ge, gt, le, lt, ne
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from coordinator.state.domain import ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
+from coordinator_sdk.protocol._filters import instance_filter
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue
 from coordinator_sdk.protocol.services import (
     CRITICAL,
@@ -44,7 +43,6 @@ from coordinator_sdk.protocol.services import (
 DOMAIN = "services"
 DEFAULT_STATUSES = (PASSING, WARNING)
 """The statuses that take traffic; `discover` returns these by default."""
-ANY_STATUS = "*"
 
 
 class StoredSources(StatusSources):
@@ -228,102 +226,3 @@ def _removed(event: Event) -> Instance:
         return instance_view(event.prev_kv)
     namespace, _, _, service, instance = systemkey.unpack(event.kv.key)
     return Instance(str(namespace), str(service), str(instance), 0)
-
-
-# ---------------------------------------------------------------- filters
-
-Filter = Callable[[Instance], bool]
-
-
-def instance_filter(query: ServiceDiscover) -> Filter:
-    """Build the predicate that selects the instances of a query.
-
-    Raises:
-        ValueError: The version filter is malformed.
-    """
-    statuses = query.statuses or list(DEFAULT_STATUSES)
-    tests: list[Filter] = []
-    if ANY_STATUS not in statuses:
-        tests.append(lambda instance: instance.status in statuses)
-    if query.zone:
-        tests.append(lambda instance: instance.zone == query.zone)
-    if query.tags:
-        wanted = {tag for tag in query.tags if not tag.startswith("!")}
-        unwanted = {tag[1:] for tag in query.tags if tag.startswith("!")}
-        tests.append(lambda instance: wanted <= set(instance.tags))
-        tests.append(lambda instance: unwanted.isdisjoint(instance.tags))
-    if query.metadata:
-        metadata = query.metadata.items()
-        tests.append(lambda instance: metadata <= instance.metadata.items())
-    if query.version:
-        version = version_filter(query.version)
-        tests.append(lambda instance: version(instance.version))
-    # Fast path: most queries filter by status alone, and may test a thousand instances.
-    return tests[0] if len(tests) == 1 else lambda instance: all(test(instance) for test in tests)
-
-
-_CLAUSE = re.compile(r"\s*(==|!=|>=|<=|>|<)\s*(\S+)\s*\Z")
-_VERSION = re.compile(
-    r"v?(?P<release>\d{1,18}(?:\.\d{1,18}){0,15})"
-    r"(?:[-_.]?(?P<stage>dev|alpha|a|beta|b|preview|pre|rc|c)[-_.]?(?P<number>\d{0,18}))?"
-    r"(?:[-_.]?post[-_.]?(?P<post>\d{1,18}))?"
-    r"(?:\+[0-9a-z.-]*)?\Z",
-    re.IGNORECASE,
-)
-_STAGES = {"dev": 0, "a": 1, "alpha": 1, "b": 2, "beta": 2, "c": 3, "rc": 3, "pre": 3, "preview": 3}
-_FINAL = 4
-_COMPARISONS = {"==": eq, "!=": ne, ">=": ge, "<=": le, ">": gt, "<": lt}
-
-Version = tuple[tuple[int, ...], int, int, int]
-
-
-def parse_version(text: str) -> Version | None:
-    """Parse a version such as ``1.4``, ``v2.0.1``, ``2.0rc1`` or ``1.0.post2``.
-
-    Returns:
-        A tuple that sorts in version order: trailing zeros do not count, a dev, alpha, beta or
-        candidate release comes before the final one, a post release after it, and what
-        follows ``+`` is ignored. None if the text is no such version.
-    """
-    match = _VERSION.match(text)
-    if match is None:
-        return None
-    release = [int(part) for part in match["release"].split(".")]
-    while len(release) > 1 and release[-1] == 0:
-        release.pop()
-    stage = _STAGES[match["stage"].lower()] if match["stage"] else _FINAL
-    return tuple(release), stage, int(match["number"] or 0), int(match["post"] or -1)
-
-
-def version_filter(text: str) -> Callable[[str], bool]:
-    """Build the predicate of a version filter.
-
-    A version that cannot be parsed, such as ``latest``, fails every comparison.
-
-    Args:
-        text: Empty for any version; a list of comparisons such as ``>=2,<3`` that must all
-            hold; or one version, which must be equal letter by letter.
-
-    Raises:
-        ValueError: A comparison is malformed.
-    """
-    if not text:
-        return lambda version: True
-    if not any(sign in text for sign in "<>=!"):
-        return lambda version: version == text
-    clauses = [_clause(part) for part in text.split(",")]
-
-    def accepts(version: str) -> bool:
-        parsed = parse_version(version)
-        return parsed is not None and all(holds(parsed) for holds in clauses)
-
-    return accepts
-
-
-def _clause(text: str) -> Callable[[Version], bool]:
-    match = _CLAUSE.match(text)
-    bound = parse_version(match[2]) if match else None
-    if match is None or bound is None:
-        raise ValueError(f"{text.strip()!r} is not a comparison such as '>=2.1'")
-    compare = _COMPARISONS[match[1]]
-    return lambda version: compare(version, bound)

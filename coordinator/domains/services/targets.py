@@ -31,6 +31,7 @@ from coordinator.api.reading import fresh, joined, read_long
 from coordinator.domains.services import model
 from coordinator.domains.services.networks import host_and_port
 from coordinator_sdk.errors import NoLeader
+from coordinator_sdk.protocol._filters import ANY_STATUS
 from coordinator_sdk.protocol.services import STATUSES, ServiceDiscover, ServiceWatch
 
 if TYPE_CHECKING:
@@ -121,7 +122,7 @@ async def _targets(
     """
     for index, wanted in enumerate(status):
         check_choice(f"status[{index}]", wanted, STATUSES)
-    statuses = list(status) or [model.ANY_STATUS]
+    statuses = list(status) or [ANY_STATUS]
     queries = [
         ServiceDiscover(namespace, name, list(tag), statuses=statuses)
         for name in dict.fromkeys(service or ("",))

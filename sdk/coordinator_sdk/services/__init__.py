@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from .._base.argument_errors import shows_usage
 from .._base.arguments import Duration, check_ttl, to_milliseconds, to_str_dict, to_str_list
+from .._base.filters import VersionFilter, by_status, is_valid_range
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._base.unused_warnings import warn_if_unused
 from .._parts.listing import Listing
@@ -223,10 +224,10 @@ class Services(Listing[ServiceSummary]):
 
         Args:
             service: Name of the service.
-            tags: Only instances that have all of these tags.
+            tags: Only instances that have all of these tags; ``!tag`` excludes a tag.
             metadata: Only instances that have all of these pairs.
             zone: Only instances in this zone.
-            version: Only instances of this version.
+            version: Only instances of this version, or in a range such as ``>=2,<3``.
             statuses: Only instances with one of these statuses, ``["*"]`` for all. Defaults to
                 those that accept traffic: ``passing`` and ``warning``.
             revision: Read as of this revision; 0 for the latest.
@@ -240,20 +241,22 @@ class Services(Listing[ServiceSummary]):
         Raises:
             Compacted: ``revision`` has been compacted.
         """
+        # A range is applied here, because the member would not say which versions it skipped.
+        is_range = is_valid_range(version)
         body = ServiceDiscover(
             namespace=self._namespace,
             service=service,
             tags=to_str_list(tags, "tags"),
             metadata=to_str_dict(metadata, "metadata"),
             zone=zone,
-            version=version,
+            version="" if is_range else version,
             statuses=to_str_list(statuses, "statuses"),
             revision=revision,
             serializable=serializable,
             max_staleness_ms=to_milliseconds(max_staleness, "max_staleness"),
         )
         instances: list[Instance] = await fetch_all_pages(self._link, body, "instances")
-        return instances
+        return list(filter(VersionFilter(version), instances)) if is_range else instances
 
     def watch(self, service: str = "", *, statuses: Sequence[str] = _SERVING) -> ServiceWatch:
         """Watch the instances of a service.
@@ -265,14 +268,13 @@ class Services(Listing[ServiceSummary]):
 
         Args:
             service: Name of the service; empty for every service of the namespace.
-            statuses: Only instances with one of these statuses; ``["*"]`` for all.
+            statuses: See `discover`.
 
         Returns:
             An asynchronous iterator that yields the complete list, at once and then after every
             change.
         """
-        wanted = to_str_list(statuses, "statuses")
-        stream = InstancesStream(self._namespace, service, wanted)
+        stream = InstancesStream(self._namespace, service, by_status(statuses))
         return warn_if_unused(ServiceWatch(self._link, stream))
 
     def transport(
@@ -307,12 +309,12 @@ class Services(Listing[ServiceSummary]):
                 cluster is unreachable; see `Client.cache`.
             inner: The transport that makes the connections; ``httpx.AsyncHTTPTransport()`` by
                 default. If it is given, the environment's proxies are not used.
-            tags: Only instances that have all of these tags are called.
-            version: Only instances of this version are called.
+            tags: Only instances that match are called; see `discover`.
+            version: Only instances that match are called; see `discover`.
             trust_env: Whether to use the environment's certificates and, for hosts that are not
                 services, its proxies. A transport cannot see this option of its httpx client.
             keep_expired: For how many seconds the last serving instances are still called after
-                their sessions expire, provided that they accept connections; 0 disables this.
+                their sessions expire, provided that calls to them keep succeeding; 0 disables this.
 
         Returns:
             The transport. If no instance can accept a request, it raises an error that is both a
@@ -359,8 +361,8 @@ class Services(Listing[ServiceSummary]):
                 cluster is unreachable; see `Client.cache`.
             connect: Creates the channel to one instance from its ``host:port``, for example with
                 TLS; ``grpc.aio.insecure_channel`` by default.
-            tags: Only instances that have all of these tags are called.
-            version: Only instances of this version are called.
+            tags: Only instances that match are called; see `discover`.
+            version: Only instances that match are called; see `discover`.
             keep_expired: See `transport`.
 
         Returns:

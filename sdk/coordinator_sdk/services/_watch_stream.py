@@ -1,4 +1,4 @@
-"""The stream behind `ServiceWatch`."""
+"""The streams behind `ServiceWatch` and the agent's catalog."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from .._connection.client_stream import ClientStream
 from ..protocol import services
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from msgspec import Raw
 
+    from ..protocol._filters import Filter
     from ..protocol.requests import BaseRequest
 
 
@@ -25,20 +24,15 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
     Args:
         namespace: Namespace of the service.
         service: Name of the service; empty for all services.
-        statuses: The statuses to include; ``*`` for any.
-
-    Attributes:
-        revision: The revision up to which every change has been received.
-        changed_revision: The revision of the newest list.
+        is_wanted: Selects the instances to include.
     """
 
     credit = 64
 
-    def __init__(self, namespace: str, service: str, statuses: Iterable[str] = "*") -> None:
+    def __init__(self, namespace: str, service: str, is_wanted: Filter) -> None:
         super().__init__()
-        self.revision = self.changed_revision = 0
         self._namespace, self._service = namespace, service
-        self._statuses = frozenset(statuses)
+        self._is_wanted = is_wanted
         self._has_snapshot = False
         self._instances: list[services.Instance] = []
         """Sorted by service and instance name."""
@@ -56,17 +50,12 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
             changes = [self._upsert(instance) for instance in item.changed]
             changes += [self._remove((gone.service, gone.instance)) for gone in item.removed]
             is_changed = any(changes)
-        self.revision = item.revision
         if is_changed:
-            self.changed_revision = item.revision
             self.items.append((item.revision, self._instances.copy()))
             self._notify()
         elif item != services.ServiceChange(item.revision):  # A progress notice costs no credit.
             self.owed += 1
         self._establish()
-
-    def _is_wanted(self, instance: services.Instance) -> bool:
-        return instance.status in self._statuses or "*" in self._statuses
 
     def _upsert(self, instance: services.Instance) -> bool:
         """Apply the new state of an instance, and return whether the list changed."""
@@ -88,6 +77,34 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
             return False
         del self._instances[index]
         return True
+
+
+class NamespaceStream(ClientStream[services.ServiceItem]):
+    """Yields all instances of a namespace on each new connection, and then only their changes.
+
+    Attributes:
+        revision: The revision up to which every change has been received.
+        changed_revision: The revision of the newest item.
+    """
+
+    credit = 64
+
+    def __init__(self, namespace: str) -> None:
+        super().__init__()
+        self.revision = self.changed_revision = 0
+        self._namespace = namespace
+
+    def request(self) -> BaseRequest[Any]:
+        return services.ServiceWatch(self._namespace, credit=self.room())
+
+    def deliver(self, raw: Raw) -> None:
+        item = services.ServiceWatch.decode_item(raw)
+        self.revision = item.revision
+        if item != services.ServiceChange(item.revision):  # Otherwise, it is a progress notice.
+            self.changed_revision = item.revision
+            self.items.append(item)
+            self._notify()
+        self._establish()
 
 
 def _sort_key(instance: services.Instance) -> tuple[str, str]:

@@ -46,7 +46,7 @@ export interface Registration extends AsyncDisposable {
 
 /** The shortest pause before a refused watch is opened again, because each attempt may cost a failed login. */
 const REWATCH_MIN_MS = 500;
-const STATUSES: readonly string[] = ["passing", "warning", "critical", "draining", "maintenance"];
+export const STATUSES: readonly string[] = ["passing", "warning", "critical", "draining", "maintenance"];
 
 export class KeptRegistration implements Registration {
   readonly service: string;

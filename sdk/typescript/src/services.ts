@@ -1,12 +1,12 @@
 /** Service registration and discovery. */
 
 import type { Context, ReadOptions } from "./context.ts";
+import { instanceFilter, rangeFilter } from "./filters.ts";
 import type { Instance as WireInstance } from "./generated/protocol.ts";
 import { KeptRegistration, type RegisterOptions, type Registration, type Status } from "./registration.ts";
 import { openStream, type Source, type Stream, type StreamOptions } from "./streams.ts";
 
 const PAGE_INSTANCES = 1000;
-const HEALTHY: readonly Status[] = ["passing", "warning"];
 /** What a reference to an instance costs in a buffered list. */
 const REFERENCE_BYTES = 8;
 
@@ -29,9 +29,11 @@ export interface Instance {
 
 /** Selects instances; all conditions must hold. */
 export interface InstanceFilter {
+  /** Each must be present, except that `!tag` must be absent. */
   tags?: string[] | undefined;
   metadata?: Record<string, string> | undefined;
   zone?: string | undefined;
+  /** One version, or comparisons such as `>=2,<3`. */
   version?: string | undefined;
   /** Default: those that can take traffic, `passing` and `warning`. */
   statuses?: readonly Status[] | "all" | undefined;
@@ -66,7 +68,10 @@ export class Services {
   /** List the instances of a service; by default those that can take traffic. */
   async discover(service: string, options: InstanceFilter & ReadOptions = {}): Promise<Instance[]> {
     const { connection, namespace } = this.#context;
-    const { tags, metadata, zone, version, serializable } = options;
+    const { tags, metadata, zone, serializable } = options;
+    // A range is applied here, because the member would not say which versions it skipped.
+    const isInRange = typeof options.version === "string" ? rangeFilter(options.version) : undefined;
+    const version = isInRange ? undefined : options.version;
     const statuses = options.statuses === "all" ? ["*"] : options.statuses?.slice();
     const params = { namespace, service, tags, metadata, zone, version, statuses, serializable, limit: PAGE_INSTANCES };
     const instances: Instance[] = [];
@@ -76,7 +81,7 @@ export class Services {
       instances.push(...result.instances.map(toInstance));
       page = result.next;
     } while (page);
-    return instances;
+    return isInRange ? instances.filter(isInRange) : instances;
   }
 
   /**
@@ -85,6 +90,7 @@ export class Services {
    */
   watch(service: string, options: InstanceFilter & StreamOptions = {}): Promise<Stream<ServiceUpdate>> {
     const { connection, namespace } = this.#context;
+    const matches = instanceFilter(options);
     const selected = new Map<string, Instance>();
     const keyOf = (instance: { service: string; instance: string }) =>
       JSON.stringify([instance.service, instance.instance]);
@@ -100,7 +106,7 @@ export class Services {
         const touched = item.type === "snapshot" ? selected.values() : [...item.removed, ...listed];
         const gone = new Set(Array.from(touched, keyOf));
         const changed: Instance[] = [];
-        for (const instance of listed.filter((candidate) => matches(candidate, options))) {
+        for (const instance of listed.filter(matches)) {
           const key = keyOf(instance);
           if (selected.get(key)?.revision !== instance.revision) changed.push(instance);
           selected.set(key, instance);
@@ -120,16 +126,6 @@ export class Services {
     };
     return openStream(connection, source, options);
   }
-}
-
-function matches(instance: Instance, { tags = [], metadata = {}, zone, version, statuses }: InstanceFilter): boolean {
-  return (
-    (statuses === "all" || (statuses?.length ? statuses : HEALTHY).includes(instance.status)) &&
-    tags.every((tag) => instance.tags.includes(tag)) &&
-    Object.entries(metadata).every(([name, value]) => instance.metadata[name] === value) &&
-    (!zone || instance.zone === zone) &&
-    (!version || instance.version === version)
-  );
 }
 
 function toInstance(wire: WireInstance): Instance {

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import DOMAIN
+from coordinator_sdk.protocol._filters import version_filter
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue
 from coordinator_sdk.protocol.services import (
     STATUSES,
@@ -115,7 +116,7 @@ def test_discovery_returns_exactly_the_matching_instances(instances, query):
 )
 def test_versions_compare_numerically(text, version, accepted):
     """Version filters compare numbers numerically, and order release candidates before releases."""
-    assert model.version_filter(text)(version) is accepted
+    assert version_filter(text)(version) is accepted
 
 
 @pytest.mark.parametrize(
@@ -124,7 +125,7 @@ def test_versions_compare_numerically(text, version, accepted):
 def test_a_malformed_version_filter_is_rejected(text):
     """A comparison without a version, or without a known operator, is an error."""
     with pytest.raises(ValueError, match="not a comparison"):
-        model.version_filter(text)
+        version_filter(text)
 
 
 def test_the_list_counts_instances_by_status():

@@ -504,7 +504,7 @@ def test_a_subscription_from_now_resumes_without_gap(wire: Wire) -> None:
 
 def test_a_resumed_service_watch_yields_only_changes(wire: Wire) -> None:
     """After a broken connection the list of instances is yielded again only if it differs."""
-    stream = InstancesStream("default", "web")
+    stream = InstancesStream("default", "web", lambda instance: True)
     wire.session.open(stream)
     wire.settle()
     assert [instances for _, instances in drain(stream)] == [[]]

@@ -15,7 +15,7 @@ from tests.support.nodejs import CLIENT, run_client_tests
 
 pytestmark = pytest.mark.medium
 
-QUICK = ("protocol", "keys", "topics", "users")
+QUICK = ("protocol", "keys", "topics", "users", "filters")
 SLOW = ("grants", "deadlines", "services", "exit", "fleet")
 """These wait for sessions to expire or for a member that hangs, or simulate many clients."""
 
