@@ -288,7 +288,7 @@ async def test_instances_outlive_a_replaced_cluster_for_a_while(
         str(tmp_path / "empty.db"), str(tmp_path / "new"), DOMAINS, Origin(1001, 2002)
     )
     async with serving(tmp_path / "new", unused_tcp_port) as member, Client(url(member)) as other:
-        await until(lambda: near.restarts == 1 and near._stored_revision == near.revision)
+        await until(lambda: near.restarts == 1 and near._stored_edits == near._copy.edits)
         assert ports(near) == [1, 2]
         assert near.picker("web").hosts() != []
         async with other.cache(services=["web"], disk=disk) as restarted:
@@ -358,6 +358,38 @@ async def test_a_process_starts_from_the_copy_on_disk(
         with pytest.raises(ConnectFailed):
             await client.cache("config/", disk=disk).open()
         assert "is not used" in caplog.text
+
+
+@pytest.mark.asyncio(loop_scope="module")
+async def test_a_copy_is_saved_less_often_the_larger_it_is(
+    member: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Changes elsewhere cause no write at all, and closing saves what is still unsaved."""
+    skipped = 0.0
+    monkeypatch.setattr(cache, "now", lambda: now() + skipped)
+
+    async def saved_after(key: str) -> int:
+        await near.reached((await client.kv.put(key, "new")).revision)
+        near._confirm(now() + skipped)
+        await until(lambda: near._store_task is None)
+        return saved_revision()
+
+    def saved_revision() -> int:
+        assert near._file is not None
+        stored = near._file.read()
+        assert stored is not None
+        return stored[0].revision
+
+    async with Client(url(member)) as client:
+        await client.kv.put("large/blob", bytes(20 * cache.DISK_RATE))
+        async with client.cache("large/", disk=tmp_path) as near:
+            first = await saved_after("elsewhere")
+            skipped = 21
+            assert await saved_after("elsewhere") == first
+            second = await saved_after("large/a")
+            assert second > first
+            assert await saved_after("large/b") == second
+        assert saved_revision() == near.revision > second
 
 
 @pytest.mark.asyncio(loop_scope="module")

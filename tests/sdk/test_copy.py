@@ -6,6 +6,7 @@ import os
 import random
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from coordinator_sdk.cache import _copy_file
 from coordinator_sdk.cache._copy import CopyScope, LocalCopy
 from coordinator_sdk.cache._copy_file import CopyFile, StoredCopy, boot_id
+from coordinator_sdk.cache._expiry_picker import ExpiryPicker
 from coordinator_sdk.cache._service_stream import ServiceStream
 from coordinator_sdk.protocol import kv
 from coordinator_sdk.protocol.services import Instance, ServiceChange
@@ -110,17 +112,33 @@ def test_threads_see_instances_before_or_after_a_change(monkeypatch: pytest.Monk
     copy.streams = streams = CopyScope((), "default", ("web",)).streams(1)
     gone, came = instance("web", "a", 1), instance("web", "b", 2)
     streams[0].deliver(encoded(ServiceChange(2, [came], [gone])))
-    before, take, seen = copy.services["web"], streams[0].take, []
+    before, take, seen = copy.frozen_instances("web"), streams[0].take, []
 
     def look_and_take() -> object:
-        seen.append(copy.services["web"])
+        seen.append(copy.frozen_instances("web"))
         return take()
 
     monkeypatch.setattr(streams[0], "take", look_and_take)
     copy.advance()
     assert [mapping is before for mapping in seen] == [True]
     assert list(before) == ["a"]
-    assert list(copy.services["web"]) == ["b"]
+    assert list(copy.frozen_instances("web")) == ["b"]
+
+
+def test_a_change_leaves_the_other_instances_untouched() -> None:
+    """Neither the copy nor the picker of calls by name rebuilds its tables."""
+    copy, picker = LocalCopy(), ExpiryPicker("web", AsyncMock(), 600)
+    copy.on_instances = lambda changes: picker.update(changes, copy.revision)
+    copy.replace(1, [], {"web": [instance("web", str(number), 1) for number in range(100)]})
+    copy.streams = CopyScope((), "default", ("web",)).streams(1)
+    instances, changed = copy.services["web"], instance("web", "7", 2)
+    copy.streams[0].deliver(encoded(ServiceChange(2, [changed], [instance("web", "8", 1)])))
+    with patch.object(picker, "_why_excluded", return_value="") as examined:
+        copy.advance()
+    assert copy.services["web"] is instances
+    assert [call.args for call in examined.call_args_list] == [(changed,)]
+    assert picker._current() == instances
+    assert (instances["7"], len(instances)) == (changed, 99)
 
 
 def stored(**changes: object) -> StoredCopy:

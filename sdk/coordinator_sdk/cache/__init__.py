@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 
 from .._base.arguments import Duration, key_range, to_bytes, to_seconds, to_str_list
+from .._base.filters import by_status
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, log_crash
 from .._connection.clock import now
@@ -35,7 +36,7 @@ from ._polls import PeriodicPoll, progress_requests
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from .._base.arguments import Bytes
     from .._connection.connection import ClusterConnection
@@ -56,6 +57,9 @@ DISK_OPEN_SECONDS: Final = 1.0
 """How long `Cache.open` waits for the cluster if there is a copy on disk."""
 STORE_SECONDS: Final = 30.0
 """How often an unchanged copy is written to disk again, to refresh its age."""
+DISK_RATE: Final = 8_000
+"""Bytes per second that a copy writes on average. The file is always written whole, so a large copy
+is saved less often, and the cost of a change does not grow with the size."""
 CATCH_UP_SECONDS: Final = 0.2
 """Shortest interval between progress polls while some watches are ahead of the others."""
 RETRY_SECONDS: Final = 0.02
@@ -66,7 +70,6 @@ _RETAIN_SECONDS: Final = 30.0
 """How long instances have to register with a cluster that has replaced theirs, before the copy
 drops them. Time during which the new cluster is unreachable does not count."""
 _FIRST_REVISION: Final = 1
-_NO_INSTANCES: Final[dict[str, Instance]] = {}
 
 
 class _RevisionWaiter(NamedTuple):
@@ -121,7 +124,8 @@ class Cache(WarnsIfUnused):
         self._waiters: list[_RevisionWaiter] = []
         self._task: asyncio.Task[None] | None = None
         self._store_task: asyncio.Task[None] | None = None
-        self._stored_revision, self._stored_at = 0, 0.0
+        self._stored_edits, self._stored_at = 0, 0.0
+        self._next_store_at = float("-inf")
         self._has_warned = False
         self._expiry_picker: ExpiryPicker | None = None
         self.restarts: int = 0
@@ -200,7 +204,7 @@ class Cache(WarnsIfUnused):
 
         Args:
             service: The name of a service that the copy covers.
-            statuses: Only instances with one of these statuses; ``["*"]`` for all.
+            statuses: See `Services.discover`.
             max_age: See `get`.
 
         Raises:
@@ -208,11 +212,11 @@ class Cache(WarnsIfUnused):
             InvalidRequest: The copy does not cover the service.
         """
         self._check_service(service)
-        wanted = to_str_list(statuses, "statuses")
+        is_wanted = by_status(statuses)
         self._check_age(max_age)
         with self._copy.lock:
             by_id = sorted(self._copy.services.get(service, {}).items())
-        return [instance for _, instance in by_id if "*" in wanted or instance.status in wanted]
+        return [instance for _, instance in by_id if is_wanted(instance)]
 
     def picker(
         self, service: str, *, zone: str = "", tags: Sequence[str] = (), version: str = ""
@@ -226,17 +230,17 @@ class Cache(WarnsIfUnused):
         Args:
             service: The name of a service that the copy covers.
             zone: The zone of this process; its instances are preferred unless they all fail.
-            tags: Only instances that have all of these tags are chosen.
-            version: Only instances of this version are chosen.
+            tags: Only instances that match are chosen; see `Services.discover`.
+            version: Only instances that match are chosen; see `Services.discover`.
 
         Raises:
             InvalidRequest: The copy does not cover the service.
         """
         self._check_service(service)
 
-        def find() -> dict[str, Instance]:
+        def find() -> Mapping[str, Instance]:
             self._check_age(None)
-            return self._copy.services.get(service, _NO_INSTANCES)
+            return self._copy.frozen_instances(service)
 
         return Picker(service, find, zone=zone, tags=tags, version=version)
 
@@ -257,9 +261,7 @@ class Cache(WarnsIfUnused):
             tags=tags,
             version=version,
         )
-        copy.on_change = lambda: picker.update(
-            copy.services.get(service, _NO_INSTANCES), copy.revision
-        )
+        copy.on_instances = lambda changes: picker.update(changes, copy.revision)
         return picker
 
     def _check_service(self, service: str) -> None:
@@ -393,9 +395,11 @@ class Cache(WarnsIfUnused):
             await asyncio.wait([task])
         if self._expiry_picker is not None:
             self._expiry_picker.stop()
-            self._expiry_picker = self._copy.on_change = None
+            self._expiry_picker = self._copy.on_instances = None
         if self._store_task is not None:
             await asyncio.wait([self._store_task])
+        if self._stored_at and self._stored_edits != self._copy.edits:
+            await self._store()
         if self._own_link is not None:
             await self._own_link.stop()
 
@@ -592,11 +596,10 @@ class Cache(WarnsIfUnused):
             self._retain_seconds -= min(max(0.0, at - self._confirmed_at), 2 * CONFIRM_SECONDS)
             if self._retain_seconds <= 0:
                 self._copy.drop_retained()
-                self._stored_revision = 0  # The file is outdated, although the revision is not.
         self._confirmed_at = max(self._confirmed_at, at)
         self._is_confirmed, self._has_warned = True, False
-        if self._file is not None and self._store_task is None:
-            if self._stored_revision != self.revision or now() - self._stored_at >= STORE_SECONDS:
+        if self._file is not None and self._store_task is None and now() >= self._next_store_at:
+            if self._stored_edits != self._copy.edits or now() - self._stored_at >= STORE_SECONDS:
                 self._store_task = asyncio.create_task(self._store())
                 self._store_task.add_done_callback(log_crash)
 
@@ -625,7 +628,7 @@ class Cache(WarnsIfUnused):
     async def _store(self) -> None:
         """Write the copy to disk, in a thread."""
         assert self._file is not None
-        copy, at = self._copy, now()
+        copy, at, edits = self._copy, now(), self._copy.edits
         with copy.lock:
             stored = StoredCopy(
                 self._cluster,
@@ -639,11 +642,12 @@ class Cache(WarnsIfUnused):
                 self._retain_seconds,
             )
         try:
-            await run_in_thread(self._file.write, stored)
+            self._next_store_at = at + await run_in_thread(self._file.write, stored) / DISK_RATE
         except (OSError, ValueError) as error:
             if not self._stored_at:  # Warn only on the first attempt.
                 _log.warning("the local copy cannot be saved in %s: %s", self._file.path, error)
-        self._stored_revision, self._stored_at, self._store_task = stored.revision, at, None
+            self._next_store_at = at + STORE_SECONDS
+        self._stored_edits, self._stored_at, self._store_task = edits, at, None
 
 
 # Names of earlier releases, which programs may still use.

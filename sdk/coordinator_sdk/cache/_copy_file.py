@@ -129,8 +129,8 @@ class CopyFile:
             raise ValueError(str(error)) from None
         return copy, max(0.0, copy.age(boot_id(), now(), time.time()))
 
-    def write(self, copy: StoredCopy) -> None:
-        """Replace the file; blocks until it is synced.
+    def write(self, copy: StoredCopy) -> int:
+        """Replace the file, wait until it is synced, and return the size of its contents.
 
         Raises:
             ValueError: It is too large.
@@ -152,6 +152,7 @@ class CopyFile:
             temporary.unlink(missing_ok=True)
             raise
         self._clean_up()
+        return len(body)
 
     def _clean_up(self) -> None:
         """Remove the temporary files of processes that were killed while writing."""

@@ -5,29 +5,36 @@ why an instance left, so the picker reads the service's history once no serving 
 
 An instance that deregistered, closed its session, drained, failed its check or was removed is never
 kept, nor is one whose history is compacted. Any registered instance with the wanted version and
-tags ends the fallback, whatever its status. Because addresses are reused, an expired instance is
-dropped at its first connection failure.
+tags ends the fallback, whatever its status.
+
+Addresses are reused, and nothing reports the end of an expired instance. The only evidence that it
+is still the same process is an unbroken series of successful calls. So it is called only shortly
+after a success, and never once it has refused a connection.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from collections import Counter
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
 
 from .._connection.calls import log_crash
 from .._connection.clock import now
 from .._parts.backoff import doubling
 from ..errors import CoordinatorError
 from ..picker import Picker, host_of
-from ..protocol.services import EXPIRED, PASSING, WARNING
+from ..protocol.services import EXPIRED, PASSING, WARNING, Instance
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from ..picker import Pick
-    from ..protocol.services import Instance, InstanceHistory, ServiceHistoryResult
+    from ..protocol.services import InstanceHistory, ServiceHistoryResult
 
+EVIDENCE_SECONDS: Final = 5.0
+"""How long a successful call vouches for an expired instance."""
 TOGETHER_SECONDS: Final = 30.0
 """Instances that left this long before the last one still count among the last serving ones."""
 LOOKUP_SECONDS: Final = 2.0
@@ -38,16 +45,33 @@ HISTORIES_MAX: Final = 100
 """How many histories one request can read."""
 RETRY_SECONDS: Final = 0.1
 RETRY_SECONDS_MAX: Final = 5.0
+_NEVER: Final = float("-inf")
 
 _log: Final = logging.getLogger("coordinator_sdk")
 
 
-class _Departure(NamedTuple):
-    """A serving instance that left; ``is_expired`` is set once the history has confirmed that."""
+@dataclass(slots=True)
+class _Served:
+    """An instance that takes calls, or did so until it left.
+
+    Attributes:
+        instance: Its last registration.
+        succeeded_at: When a call to it last succeeded.
+        unreachable_at: When it last failed to accept a connection.
+        left_at: When it left the registry.
+        is_expired: Whether the history has confirmed that it left by expiring.
+    """
 
     instance: Instance
-    at: float
+    succeeded_at: float = _NEVER
+    unreachable_at: float = _NEVER
+    left_at: float = _NEVER
     is_expired: bool = False
+
+    def is_same_process(self, other: Instance) -> bool:
+        """Whether another registration with this id has the same session and address."""
+        own = self.instance
+        return (own.session, own.address, own.port) == (other.session, other.address, other.port)
 
 
 def _expired_while_serving(history: InstanceHistory, revision: int) -> bool:
@@ -69,36 +93,38 @@ class ExpiryPicker(Picker):
         super().__init__(service, self._current, now=now, **selection)
         self._read_history = read_history
         self._keep_seconds = keep_seconds
-        self._registered: Mapping[str, Instance] = {}
-        self._registered_serving: list[Instance] = []
-        self._departures: dict[str, _Departure] = {}
+        self._registered: dict[str, Instance] = {}
+        self._registered_hosts: Counter[str] = Counter()
+        self._registered_serving: dict[str, _Served] = {}
+        self._departures: dict[str, _Served] = {}
         """By instance id, the oldest first."""
-        self._instances: Mapping[str, Instance] = {}
-        """The registered instances and the kept ones."""
+        self._instances: Mapping[str, Instance] | None = None
+        """The registered instances and the kept ones; None until the first call after a change."""
+        self._kept: dict[str, Instance] = {}
         self._lookup: asyncio.Task[None] | None = None
         self._wait_until = 0.0
         self._has_warned = False
 
-    def update(self, registered: Mapping[str, Instance], revision: int) -> None:
-        """Adopt the instances of a revision; this runs in the client's event loop."""
-        if registered is self._registered:
-            return
+    def update(self, changes: Mapping[str, Instance | None], revision: int) -> None:
+        """Adopt the instances that changed or left; this runs in the client's event loop."""
         with self._lock:
             self.stop()
-            serving = [each for each in registered.values() if not self._why_excluded(each)]
-            if self._registered_serving:
-                self._record_departures(registered, is_served=bool(serving))
-            elif serving:
+            was_served = bool(self._registered_serving)
+            gone = [left for id, new in changes.items() if (left := self._replace(id, new))]
+            is_served = bool(self._registered_serving)
+            if was_served and (gone or is_served):
+                self._record_departures(gone)
+            elif was_served or is_served:  # The last ones drained or failed, or new ones serve.
                 self._departures, self._has_warned = {}, False
-            self._registered, self._registered_serving = registered, serving
-            hosts = set(map(host_of, registered.values())) if self._departures else set()
             self._keep_only(
                 lambda left: (
-                    left.instance.instance not in registered and host_of(left.instance) not in hosts
+                    left.instance.instance not in self._registered
+                    and host_of(left.instance) not in self._registered_hosts
                 )
             )
+            self._instances = None
             # Kept instances are looked up again: one may have returned and deregistered unseen.
-            if self._departures and not serving:
+            if self._departures and not is_served:
                 self._wait_until = now() + LOOKUP_SECONDS
                 self._lookup = asyncio.create_task(self._look_up(list(self._departures), revision))
                 self._lookup.add_done_callback(log_crash)
@@ -109,31 +135,60 @@ class ExpiryPicker(Picker):
             self._lookup.cancel()
         self._lookup, self._wait_until = None, 0.0
 
-    def _record_departures(self, registered: Mapping[str, Instance], *, is_served: bool) -> None:
+    def _replace(self, id: str, new: Instance | None) -> _Served | None:
+        """Store or remove one instance; return it if it has left while it was serving."""
+        if (old := self._registered.pop(id, None)) is not None:
+            self._registered_hosts[host := host_of(old)] -= 1
+            if not self._registered_hosts[host]:
+                del self._registered_hosts[host]
+        served = self._registered_serving.pop(id, None)
+        if new is None:
+            return served
+        self._registered[id] = new
+        self._registered_hosts[host_of(new)] += 1
+        if not self._why_excluded(new):
+            if served is None or not served.is_same_process(new):
+                served = _Served(new)
+            served.instance = new
+            self._registered_serving[id] = served
+        return None
+
+    def _record_departures(self, gone: list[_Served]) -> None:
         at = now()
-        gone = [each for each in self._registered_serving if each.instance not in registered]
-        if not gone and not is_served:  # The last serving instances drained or failed a check.
-            self._departures = {}
-            return
-        recent = [left for left in self._departures.values() if at - left.at <= TOGETHER_SECONDS]
-        recent += [_Departure(instance, at) for instance in gone]
+        for left in gone:
+            left.left_at = at
+        recent = [
+            left
+            for left in (*self._departures.values(), *gone)
+            if at - left.left_at <= TOGETHER_SECONDS
+            and left.succeeded_at != _NEVER
+            # After a refused connection, it may have been a successor that answered.
+            and left.left_at - left.unreachable_at > TOGETHER_SECONDS
+        ]
         self._departures = {left.instance.instance: left for left in recent[-KEPT_MAX:]}
 
-    def _keep_only(self, is_wanted: Callable[[_Departure], bool]) -> None:
-        """Forget the other departures, and publish the instances to choose from."""
+    def _keep_only(self, is_wanted: Callable[[_Served], bool]) -> None:
         self._departures = {id: left for id, left in self._departures.items() if is_wanted(left)}
-        kept = {id: left.instance for id, left in self._departures.items() if left.is_expired}
-        if kept and all(map(self._why_unwanted, self._registered.values())):
-            self._instances = {**self._registered, **kept}
-        else:
-            self._instances = self._registered
 
     def _current(self) -> Mapping[str, Instance]:
-        if self._departures:
-            cutoff = now() - self._keep_seconds
-            if next(iter(self._departures.values())).at <= cutoff:
-                self._keep_only(lambda left: left.at > cutoff)
+        kept = self._usable_expired()
+        if self._instances is None or kept.keys() != self._kept.keys():
+            self._instances, self._kept = {**self._registered, **kept}, kept
         return self._instances
+
+    def _usable_expired(self) -> dict[str, Instance]:
+        """Return the expired instances that may be called now."""
+        if self._registered_serving or not self._departures:
+            return {}
+        at = now()
+        self._keep_only(lambda left: at - left.left_at < self._keep_seconds)
+        # The others stay known, because a long call that is still running may yet succeed.
+        usable = {
+            id: left.instance
+            for id, left in self._departures.items()
+            if left.is_expired and at - left.succeeded_at <= EVIDENCE_SECONDS
+        }
+        return usable if usable and all(map(self._why_unwanted, self._registered.values())) else {}
 
     async def _look_up(self, ids: list[str], revision: int) -> None:
         """Keep those of the departed instances that expired."""
@@ -144,17 +199,16 @@ class ExpiryPicker(Picker):
             if _expired_while_serving(history, revision)
         }
         with self._lock:
-            self._departures = {
-                id: _Departure(left.instance, left.at, id in expired)
-                for id, left in self._departures.items()
-            }
+            for id, left in self._departures.items():
+                left.is_expired = id in expired
             self._keep_only(lambda left: left.is_expired)
             self._lookup, self._wait_until = None, 0.0
-        if self._instances is not self._registered and not self._has_warned:
+            is_kept = bool(self._usable_expired())
+        if is_kept and not self._has_warned:
             self._has_warned = True
             _log.warning(
                 "the last serving instances of service %r have expired: calling them for up to "
-                "%g s while they accept connections; check their link to the cluster",
+                "%g s while the calls succeed; check their link to the cluster",
                 self._service,
                 self._keep_seconds,
             )
@@ -176,10 +230,21 @@ class ExpiryPicker(Picker):
         with self._lock:
             return None if now() < self._wait_until else self._pick_again(tried)
 
+    def _served(self, instance: Instance) -> _Served | None:
+        id = instance.instance
+        served = self._registered_serving.get(id) or self._departures.get(id)
+        return served if served is not None and served.is_same_process(instance) else None
+
+    def _record_success(self, instance: Instance) -> None:
+        with self._lock:
+            if served := self._served(instance):
+                served.succeeded_at = now()
+
     def _record_unreachable(self, instance: Instance) -> None:
         with self._lock:
-            if instance.instance in self._departures:
-                self._keep_only(lambda left: left.instance is not instance)
+            if served := self._served(instance):
+                served.unreachable_at = now()
+                self._departures.pop(instance.instance, None)
 
     def _snapshot(self) -> Picker:
         picker = ExpiryPicker(
@@ -191,6 +256,6 @@ class ExpiryPicker(Picker):
             version=self._version,
         )
         picker._registered = self._registered
+        picker._registered_serving = self._registered_serving
         picker._departures = self._departures
-        picker._instances = self._instances
         return picker

@@ -241,7 +241,10 @@ class LiveConfig(Generic[T]):
         """While the latest version is invalid, keep the one in use in the copy on disk."""
         if self.error is not None and self._document is not None:
             record = self._keys.keep(self.revision, self._document)
-            self._cache._copy.keys[self._keys.kept] = record
+            copy = self._cache._copy
+            if copy.keys.get(self._keys.kept) != record:
+                copy.keys[self._keys.kept] = record
+                copy.edits += 1
 
     def _apply_latest(self) -> None:
         """Switch to the latest version if it is valid, and report the outcome."""

@@ -75,6 +75,8 @@ PENDING: Final = (IDLE, CONNECTING)
 
 def _end_pick(pick: Pick, code: grpc.StatusCode, *, is_waiting: bool = True) -> None:
     """Record how a call ended; ``is_waiting`` says that no response had begun to arrive."""
+    if code is grpc.StatusCode.OK:
+        pick._record_success()
     if code is not grpc.StatusCode.CANCELLED:
         pick.end(is_error=code in INSTANCE_FAULTS)
     elif is_waiting:
@@ -695,5 +697,5 @@ class _Method:
                 lambda ended: _end_pick(pick, ended.code(), is_waiting=is_waiting)
             )
         else:
-            pick.end()
+            _end_pick(pick, grpc.StatusCode.OK)
         return result

@@ -1,20 +1,26 @@
-"""Calls by name keep the last serving instances if these expired, and only then."""
+"""Calls by name keep the last serving instances if these expired, while calls to them succeed."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import grpc
 import httpx
 import pytest
 
-from coordinator_sdk import Client, InvalidRequest, NoInstance, NoLeader
+from coordinator_sdk import Client, InvalidRequest, NoInstance, NoLeader, sync
 from coordinator_sdk.cache import _expiry_picker
 from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.testing import EmbeddedCoordinator
+from tests.domains.services.greeters import Greeter
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.medium
+
+STEP_SECONDS = int(_expiry_picker.EVIDENCE_SECONDS)
 
 
 class Service:
@@ -24,17 +30,30 @@ class Service:
         self.server, self.owner, self.caller = server, owner, caller
         self.at = 1000.0
         self.refusing: set[str] = set()
+        self.status = 200
         self.transport: Any = None
 
     async def follow(self, **options: Any) -> Any:
+        """Start calling the service, and return its picker."""
         inner = httpx.MockTransport(self._answer)
         self.transport = self.caller.services.transport(inner=inner, **options)
-        return await self.transport._follow("web")
+        await self.transport._follow("web")
+        await self.answering()
+        return self.transport._pickers["web"]
+
+    async def keep_calling(self, seconds: int) -> None:
+        """Let time pass, with calls to every usable instance just often enough."""
+        picker = self.transport._pickers["web"]
+        await self.answering()
+        for _ in range(seconds // STEP_SECONDS):
+            self.at += STEP_SECONDS
+            for instance in list(picker._available()):
+                picker._record_success(instance)
 
     def _answer(self, request: httpx.Request) -> httpx.Response:
         if request.url.host in self.refusing:
             raise httpx.ConnectError("refused")
-        return httpx.Response(200, text=request.url.host)
+        return httpx.Response(self.status, text=request.url.host)
 
     async def register(self, name: str, **fields: Any) -> Any:
         session = await self.owner.sessions.open(ttl=600)
@@ -81,25 +100,112 @@ async def test_the_last_instances_are_kept_for_a_limited_time(
     picker = await web.follow()
     web.expire(early)
     assert await web.answering() == {"a", "b"}
-    web.at += 60
+    await web.keep_calling(60)
     web.expire(a)
     assert await web.answering() == {"b"}
-    web.at += 5
+    await web.keep_calling(5)
     web.expire(b)
     assert await web.answering() == {"a", "b"}
     other = await web.register("other", status="critical")
     assert await web.answering() == {"nobody"}
     web.expire(other)
-    web.at += 120
+    await web.keep_calling(120)
     assert await web.answering() == {"a", "b"}
     assert not await web.caller.services.discover("web")
     assert not web.transport._caches["web"].picker("web").hosts()
     assert sum("service 'web'" in message for message in caplog.messages) == 1
     forked = picker._snapshot()
     assert forked.hosts() == ["a:80", "b:80"]
-    web.at += 480
+    await web.keep_calling(470)
+    assert await web.answering() == {"a", "b"}
+    await web.keep_calling(10)
     assert await web.answering() == {"nobody"}
     assert not forked.hosts()
+
+
+@pytest.mark.parametrize("pause", ["before the expiry", "after the expiry"])
+async def test_a_pause_in_the_calls_ends_the_keeping(web: Service, pause: str) -> None:
+    """Meanwhile, another service may have taken the address."""
+    session = await web.register("a")
+    await web.follow()
+    if pause == "after the expiry":
+        web.expire(session)
+        assert await web.answering() == {"a"}
+    web.at += STEP_SECONDS + 1
+    if pause == "before the expiry":
+        web.expire(session)
+    assert await web.answering() == {"nobody"}
+
+
+async def test_only_a_success_vouches_for_an_expired_instance(web: Service) -> None:
+    """Another service at the address would answer too, but with an error."""
+    session = await web.register("a")
+    await web.follow()
+    web.expire(session)
+    web.status = 404
+    web.at += STEP_SECONDS - 1
+    assert await web.answering() == {"a"}
+    web.at += 2
+    assert await web.answering() == {"nobody"}
+
+
+async def test_an_instance_that_refused_a_connection_before_it_expired_is_not_kept(
+    web: Service,
+) -> None:
+    """It had died, so the later answers came from another process."""
+    session = await web.register("a")
+    await web.follow()
+    for web.refusing, answering in (({"a"}, "nobody"), (set(), "a")):
+        assert await web.answering() == {answering}
+    web.expire(session)
+    assert await web.answering() == {"nobody"}
+
+
+async def test_a_long_call_vouches_for_its_instance_when_it_ends(web: Service) -> None:
+    session = await web.register("a")
+    pick = (await web.follow()).pick()
+    web.at += 60
+    web.expire(session)
+    assert await web.answering() == {"nobody"}
+    pick._record_success()
+    pick.end()
+    assert await web.answering() == {"a"}
+
+
+@pytest.mark.parametrize("is_synchronous", [False, True])
+async def test_grpc_calls_follow_the_same_rule(web: Service, is_synchronous: bool) -> None:
+    await web.follow()
+    with ThreadPoolExecutor(1) as pool, sync.Client(web.server.url) as threads:
+        server = grpc.server(pool, handlers=[Greeter("a")])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        channel: Any = (threads if is_synchronous else web.caller).services.channel("web")
+        method = channel.unary_unary("/Greeter/Greet", bytes, bytes)
+
+        async def greet() -> bytes:
+            return await (asyncio.to_thread(method, b"!") if is_synchronous else method(b"!"))
+
+        async def until_vouched() -> None:
+            served = channel._picker._served
+            await until(lambda: served(instance).succeeded_at == web.at)
+
+        try:
+            session = await web.register("a", address="127.0.0.1", port=port)
+            [instance] = await web.owner.services.discover("web")
+            assert await greet() == b"a!"
+            await until_vouched()
+            web.expire(session)
+            await until(lambda: channel._picker._usable_expired())
+            for _ in range(3):
+                web.at += STEP_SECONDS - 1
+                assert await greet() == b"a!"
+                await until_vouched()
+            web.at += STEP_SECONDS + 1
+            with pytest.raises(grpc.RpcError, match="no instance"):
+                await greet()
+        finally:
+            await (asyncio.to_thread(channel.close) if is_synchronous else channel.close())
+            server.stop(0).wait()
 
 
 async def test_a_connection_failure_or_a_successor_ends_the_keeping(web: Service) -> None:
