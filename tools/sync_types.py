@@ -170,7 +170,7 @@ def imports_of(module: ModuleType) -> dict[str, str]:
     for node in ast.walk(ast.parse(Path(str(module.__file__)).read_text(encoding="utf-8"))):
         if isinstance(node, ast.Import):
             for alias in node.names:
-                imports[alias.asname or alias.name] = f"import {alias.name}"
+                imports[alias.asname or alias.name.partition(".")[0]] = f"import {alias.name}"
         elif isinstance(node, ast.ImportFrom):
             origin = resolve_name("." * node.level + (node.module or ""), package)
             for alias in node.names:

@@ -79,7 +79,7 @@ from ._grants.grants import Held as _Held
 from ._workers import sigterm
 from ._workers.slot import CallerMark
 from ._workers.worker import grace_after
-from .errors import ClientClosed, ConnectFailed
+from .errors import ClientClosed, ConnectFailed, InvalidRequest
 from .groups import _shares
 from .kv._events import Event
 from .protocol.elections import ElectionChange
@@ -95,6 +95,7 @@ if TYPE_CHECKING:
 
     import grpc
     import httpx
+    import requests.adapters
 
     from ._connection.leader_search import Leaderless
     from .ops import Op
@@ -601,6 +602,52 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
             trust_env=trust_env,
             keep_expired=keep_expired,
         )
+
+    def adapter(
+        self,
+        *,
+        zone: str = "",
+        disk: str | os.PathLike[str] | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
+        keep_expired: Duration = 600.0,
+        pool_maxsize: int = 10,
+    ) -> requests.adapters.BaseAdapter:
+        """Return an adapter for `requests` that calls services by name; needs `requests`.
+
+        Example::
+
+            with requests.Session() as http:
+                http.mount("http://", client.services.adapter())
+                http.get("http://payments/v1/balance", timeout=5)
+
+        It chooses instances and retries requests in the same way as `transport`. Requests to other
+        hosts are sent as usual. Threads may share the adapter.
+
+        Args:
+            zone: The zone of this process; instances in it are preferred.
+            disk: A folder in which to store the instances; see `transport`.
+            tags: Only instances that match are called; see `discover`.
+            version: Only instances that match are called; see `discover`.
+            keep_expired: See `transport`.
+            pool_maxsize: How many idle connections are kept to each instance or other host.
+
+        Returns:
+            The adapter. If no instance can accept a request, it raises an error that is both a
+            `NoInstance` and a ``requests.ConnectionError``.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+        """
+        from ._by_name.requests_adapter import ServiceAdapter
+
+        if not isinstance(pool_maxsize, int) or pool_maxsize < 1:
+            raise InvalidRequest(
+                f"pool_maxsize: expected a whole number from 1, got {pool_maxsize!r}",
+                field="pool_maxsize",
+            )
+        client = self._living_client()
+        return ServiceAdapter(client, zone, disk, tags, version, keep_expired, pool_maxsize)
 
     @documented_like(_services.Services.channel)
     def channel(

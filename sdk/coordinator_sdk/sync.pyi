@@ -9,6 +9,7 @@ from zoneinfo import ZoneInfo
 
 import grpc
 import httpx
+import requests.adapters
 from msgspec import UNSET, UnsetType
 
 from ._base.arguments import Bytes, Duration, Guarding, Identified
@@ -1701,7 +1702,7 @@ class Cache:
 
         Args:
             service: The name of a service that the copy covers.
-            statuses: Only instances with one of these statuses; ``["*"]`` for all.
+            statuses: See `Services.discover`.
             max_age: See `get`.
 
         Raises:
@@ -1730,8 +1731,8 @@ class Cache:
         Args:
             service: The name of a service that the copy covers.
             zone: The zone of this process; its instances are preferred unless they all fail.
-            tags: Only instances that have all of these tags are chosen.
-            version: Only instances of this version are chosen.
+            tags: Only instances that match are chosen; see `Services.discover`.
+            version: Only instances that match are chosen; see `Services.discover`.
 
         Raises:
             InvalidRequest: The copy does not cover the service.
@@ -2066,6 +2067,42 @@ class Sessions:
 
 class Services:
     """The service registry; available as `Client.services`."""
+    def adapter(
+        self,
+        *,
+        zone: str = "",
+        disk: str | os.PathLike[str] | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
+        keep_expired: Duration = 600.0,
+        pool_maxsize: int = 10,
+    ) -> requests.adapters.BaseAdapter:
+        """Return an adapter for `requests` that calls services by name; needs `requests`.
+
+        Example::
+
+            with requests.Session() as http:
+                http.mount("http://", client.services.adapter())
+                http.get("http://payments/v1/balance", timeout=5)
+
+        It chooses instances and retries requests in the same way as `transport`. Requests to other
+        hosts are sent as usual. Threads may share the adapter.
+
+        Args:
+            zone: The zone of this process; instances in it are preferred.
+            disk: A folder in which to store the instances; see `transport`.
+            tags: Only instances that match are called; see `discover`.
+            version: Only instances that match are called; see `discover`.
+            keep_expired: See `transport`.
+            pool_maxsize: How many idle connections are kept to each instance or other host.
+
+        Returns:
+            The adapter. If no instance can accept a request, it raises an error that is both a
+            `NoInstance` and a ``requests.ConnectionError``.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+        """
     def channel(
         self,
         service: str,
@@ -2094,8 +2131,8 @@ class Services:
                 cluster is unreachable; see `Client.cache`.
             connect: Creates the channel to one instance from its ``host:port``, for example with
                 TLS; ``grpc.insecure_channel`` by default.
-            tags: Only instances that have all of these tags are called.
-            version: Only instances of this version are called.
+            tags: Only instances that match are called; see `discover`.
+            version: Only instances that match are called; see `discover`.
             keep_expired: See `transport`.
 
         Returns:
@@ -2125,10 +2162,10 @@ class Services:
 
         Args:
             service: Name of the service.
-            tags: Only instances that have all of these tags.
+            tags: Only instances that have all of these tags; ``!tag`` excludes a tag.
             metadata: Only instances that have all of these pairs.
             zone: Only instances in this zone.
-            version: Only instances of this version.
+            version: Only instances of this version, or in a range such as ``>=2,<3``.
             statuses: Only instances with one of these statuses, ``["*"]`` for all. Defaults to
                 those that accept traffic: ``passing`` and ``warning``.
             revision: Read as of this revision; 0 for the latest.
@@ -2300,12 +2337,12 @@ class Services:
                 cluster is unreachable; see `Client.cache`.
             inner: The transport that makes the connections; ``httpx.HTTPTransport()`` by
                 default. If it is given, the environment's proxies are not used.
-            tags: Only instances that have all of these tags are called.
-            version: Only instances of this version are called.
+            tags: Only instances that match are called; see `discover`.
+            version: Only instances that match are called; see `discover`.
             trust_env: Whether to use the environment's certificates and, for hosts that are not
                 services, its proxies. A transport cannot see this option of its httpx client.
             keep_expired: For how many seconds the last serving instances are still called after
-                their sessions expire, provided that they accept connections; 0 disables this.
+                their sessions expire, provided that calls to them keep succeeding; 0 disables this.
 
         Returns:
             The transport. If no instance can accept a request, it raises an error that is both a
@@ -2323,7 +2360,7 @@ class Services:
 
         Args:
             service: Name of the service; empty for every service of the namespace.
-            statuses: Only instances with one of these statuses; ``["*"]`` for all.
+            statuses: See `discover`.
 
         Returns:
             An iterator that yields the complete list, at once and then after every

@@ -50,9 +50,10 @@ INTERFACE = [
         "The client creates its parts and runs their life cycle.",
     ),
     Allowed(
-        "services transports",
-        "_call_picker _pick_if_known _record_unreachable _record_response _abandon _snapshot",
-        "The gRPC and httpx adapters report each attempt to the picker.",
+        "_by_name services transports",
+        "_call_picker _pick_if_known _record_unreachable _record_response _record_success _abandon "
+        "_snapshot",
+        "The gRPC and HTTP adapters report each attempt to the picker.",
     ),
     Allowed("locks", "_lost_locks", "A fork or a new event loop forgets them with the sessions."),
     Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
@@ -63,13 +64,14 @@ INTERFACE = [
     Allowed("testing", "_title _dependents _rotation", "Test tools inspect what a client holds."),
     Allowed(
         "_internal",
-        "_link _reporter _end _set_failure _describe _stream",
+        "_link _reporter _end _set_failure _describe",
         "This module is the interface for the agent and the CLI.",
     ),
     Allowed(SERVER, "_internal", "The agent and the CLI reach the SDK's objects only through it."),
     Allowed(
         SERVER,
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
+        "protocol._filters "
         "config._document_type config._unknown_fields web._run_channel _explain _utf8_of "
         "_refusal_reason _SDK_TICKET _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",

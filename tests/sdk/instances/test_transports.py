@@ -15,6 +15,7 @@ import httpx
 import pytest
 
 from coordinator_sdk import Client, Exhausted, NoInstance, Picker, cache, sync, transports
+from coordinator_sdk._by_name import followed
 from coordinator_sdk._connection.clock import now
 from tests.sdk.instances.world import World, instance
 
@@ -177,7 +178,7 @@ async def test_a_failed_service_lookup_fails_the_request(
     ):
         with pytest.raises(httpx.ConnectError, match="'web' cannot be looked up"):
             await http.get("http://web/")
-        monkeypatch.setattr(transports, "SERVICES_MAX", 0)
+        monkeypatch.setattr(followed, "SERVICES_MAX", 0)
         with pytest.raises(Exhausted, match=r"at most \d+ services"):
             await http.get("http://web/")
 
@@ -195,10 +196,10 @@ def test_a_name_without_instances_frees_its_slot() -> None:
     caches: Any = {"web": Copy("a"), "wbe": Copy(), "orders": Copy("b")}
     pickers: Any = dict.fromkeys(caches)
     typo = caches["wbe"]
-    assert transports._forget_one(caches, pickers) is typo
+    assert followed._forget_one(caches, pickers) is typo
     assert list(caches) == list(pickers) == ["web", "orders"]
     with pytest.raises(Exhausted, match=r"at most \d+ services"):
-        transports._forget_one(caches, pickers)
+        followed._forget_one(caches, pickers)
 
 
 async def test_concurrent_requests_share_one_service_lookup(
@@ -235,7 +236,7 @@ async def test_concurrent_requests_share_one_service_lookup(
             everybody.wait()
         return at
 
-    monkeypatch.setattr(transports, "now", look_at_clock)
+    monkeypatch.setattr(followed, "now", look_at_clock)
 
     def call_from_threads() -> None:
         with (

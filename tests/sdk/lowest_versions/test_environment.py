@@ -22,6 +22,7 @@ TESTS = (
     "tests/sdk/connection/test_websocket.py",
     *("tests/sdk/connection/test_connection.py", "tests/sdk/connection/test_tls.py"),
     *("tests/sdk/test_telemetry.py", "tests/sdk/instances/test_transports.py"),
+    "tests/sdk/instances/test_http_contract.py",
     *("tests/sdk/contrib", "tests/domains/services/test_channels.py"),
 )
 """Real use, malformed input, and each extra. None of these imports the server."""

@@ -1,0 +1,1 @@
+"""HTTP calls by service name: the rules that httpx's transports and the requests adapter share."""

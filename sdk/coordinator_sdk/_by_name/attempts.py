@@ -1,0 +1,135 @@
+"""Which URLs name a service, and when a failed request is sent to another instance."""
+
+from __future__ import annotations
+
+import enum
+from typing import TYPE_CHECKING, Final, Self, TypeVar
+from urllib.parse import urlsplit
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from ..picker import Pick, Picker
+
+T = TypeVar("T")
+
+TRIES_MAX: Final = 5
+"""The maximum number of instances to try for one request."""
+SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+"""Methods that change nothing, so that a request may be repeated."""
+PICK_AGAIN_SECONDS: Final = 0.01
+"""The pause while a picker finds out why the last instances left."""
+
+
+def is_service_name(host: str) -> bool:
+    """Return whether the host of a URL names a service, provided that the URL has no port."""
+    return bool(host) and "." not in host and ":" not in host and host != "localhost"
+
+
+def port_hint(host: str) -> str:
+    """Explain a failed connection to a URL that would name a service if it had no port."""
+    return f"To call the service {host!r}, omit the port from the URL."
+
+
+class Failure(enum.Flag):
+    """What is known about a failed attempt, whichever library made it."""
+
+    OTHER = 0
+    LOCAL = enum.auto()
+    """The caller is at fault, and not the instance."""
+    UNSENT = enum.auto()
+    """There was no connection, so the instance has not seen the request."""
+    TIMEOUT = enum.auto()
+    DROPPED = enum.auto()
+    """An established connection broke."""
+
+
+class Attempts:
+    """The attempts of one request at successive instances; an exception ends the current pick.
+
+    Args:
+        picker: Chooses the instances.
+        method: The request's method.
+        is_replayable: Whether its body can be sent twice.
+
+    Attributes:
+        has_timed_out: Whether any attempt has timed out.
+    """
+
+    def __init__(self, picker: Picker, method: str, *, is_replayable: bool) -> None:
+        self.has_timed_out = False
+        self._picker = picker
+        self._is_repeatable = is_replayable and method in SAFE_METHODS
+        self._tried: dict[str, str] = {}
+        self._dropped_once: set[str] = set()
+        """Instances that dropped a connection once, which may just have been an idle one."""
+        self._pick: Pick | None = None
+
+    def next(self, address: Callable[[str, int | None], T]) -> T | None:
+        """Return the request for the next instance; None if the instances are not known yet.
+
+        Args:
+            address: Builds the request for a host and a port, or raises `ValueError`.
+
+        Raises:
+            NoInstance: No instance is left.
+        """
+        while True:
+            self._pick = pick = self._picker._pick_if_known(self._tried)
+            if pick is None:
+                return None
+            try:
+                parts = urlsplit(f"//{pick.host}")
+                if parts.path or not parts.hostname:
+                    raise ValueError(pick.host)
+                return address(parts.hostname, parts.port)
+            except ValueError:
+                pick.end(is_error=None)
+                self._tried[pick.instance.instance] = (
+                    "has an address that is not a host name or IP address "
+                    "(register the host and the port separately)"
+                )
+
+    def may_retry(self, error: Exception, failure: Failure) -> bool:
+        """Record a failed attempt, and return whether the request may be sent again."""
+        assert self._pick is not None
+        instance = self._pick.instance.instance
+        self.has_timed_out |= Failure.TIMEOUT in failure
+        if Failure.UNSENT in failure:
+            self._picker._record_unreachable(self._pick.instance)
+        # After a timeout the instance may still be working: repeating would multiply the load.
+        may_repeat = self._is_repeatable and Failure.TIMEOUT not in failure
+        if may_repeat and Failure.DROPPED in failure and instance not in self._dropped_once:
+            # A server may close an idle connection just as it is reused.
+            self._dropped_once.add(instance)
+            self._pick.end(is_error=None)
+            return True
+        self._pick.end(is_error=None if Failure.LOCAL in failure else True)
+        self._tried[instance] = f"did not answer ({str(error) or type(error).__name__})"
+        if Failure.LOCAL in failure or len(self._tried) >= TRIES_MAX:
+            return False
+        return may_repeat or Failure.UNSENT in failure
+
+    def answered(self, status: int) -> tuple[Pick, bool]:
+        """Record the head of a response.
+
+        Returns:
+            The pick, for the caller to end with the body, and whether the status is an error of the
+            instance.
+        """
+        assert self._pick is not None
+        self._pick._record_response()
+        if status < 400:
+            self._pick._record_success()
+        return self._pick, status >= 500
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if error is None or self._pick is None:
+            return
+        if isinstance(error, Exception):
+            self._pick.end(is_error=None)
+        else:
+            self._pick._abandon()

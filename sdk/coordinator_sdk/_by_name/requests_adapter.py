@@ -1,0 +1,240 @@
+"""An adapter for requests that calls services by name; created by `sync.Services.adapter`.
+
+A request keeps the URL of its service, and only its connection goes to the instance. Cookies,
+redirects and authentication therefore belong to the service, whichever instance answers.
+"""
+
+from __future__ import annotations
+
+import ssl
+import time
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
+
+try:
+    import requests
+except ModuleNotFoundError as error:
+    error.add_note("`adapter()` needs the package requests: pip install requests")
+    raise
+
+import urllib3
+from requests.adapters import BaseAdapter, HTTPAdapter
+from urllib3.connection import HTTPSConnection
+from urllib3.exceptions import ConnectTimeoutError, MaxRetryError, NewConnectionError, ProtocolError
+
+from ..errors import NoInstance
+from .attempts import PICK_AGAIN_SECONDS, Attempts, Failure, is_service_name, port_hint
+from .followed import SyncFollowedServices
+
+if TYPE_CHECKING:
+    import os
+    from collections.abc import Iterator, Sequence
+
+    from .. import sync
+    from .._base.arguments import Duration
+    from ..picker import Pick
+
+POOLS_MAX: Final = 100
+"""The number of instances to which idle connections are kept."""
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+class NowhereToConnect(NoInstance, requests.ConnectionError, code=""):
+    """A `NoInstance` error that can also be caught as an error of requests."""
+
+
+class _ConnectTimedOut(NowhereToConnect, requests.ConnectTimeout, code=""):
+    """No instance is left to try, and connecting to at least one of them timed out."""
+
+
+class _HandshakeFailed(NowhereToConnect, requests.exceptions.SSLError, code=""):
+    """No instance is left to try, and the TLS handshake with the last one failed."""
+
+
+class _TlsConnection(HTTPSConnection):
+    """Reports a failed handshake as a failure to connect, since no request has been sent yet."""
+
+    def connect(self) -> None:
+        try:
+            super().connect()
+        except TimeoutError as error:
+            raise ConnectTimeoutError(self, "the TLS handshake timed out") from error
+        except (OSError, ValueError) as error:  # A name mismatch is a `ValueError`.
+            raise NewConnectionError(self, f"the TLS handshake failed: {error}") from error
+
+
+class _TlsPool(urllib3.HTTPSConnectionPool):
+    ConnectionCls = _TlsConnection
+
+
+class _InstanceRequest(requests.PreparedRequest):
+    """A request for a service, with the address of the instance that gets it."""
+
+    def __init__(self, request: requests.PreparedRequest, host: str, port: int | None) -> None:
+        super().__init__()
+        urllib3.util.parse_url(f"//[{host}]" if ":" in host else f"//{host}")  # Validates the host.
+        self.method, self.url, self.body = request.method, request.url, request.body
+        self.headers = request.headers.copy()
+        self.service = urlsplit(request.url or "").hostname or ""
+        self.host, self.port = host, port
+        self.headers.setdefault("Host", self.service)
+        # After a redirect, requests adds the credential of a proxy that this request bypasses.
+        self.headers.pop("Proxy-Authorization", None)
+
+
+class _InstanceAdapter(HTTPAdapter):
+    """Sends each `_InstanceRequest` to its instance."""
+
+    def init_poolmanager(self, *args: Any, **options: Any) -> None:
+        super().init_poolmanager(*args, **options)
+        pools = self.poolmanager.pool_classes_by_scheme
+        self.poolmanager.pool_classes_by_scheme = {**pools, "https": _TlsPool}
+
+    def build_connection_pool_key_attributes(
+        self, request: requests.PreparedRequest, verify: Any, cert: Any = None
+    ) -> tuple[Any, Any]:
+        assert isinstance(request, _InstanceRequest)
+        place, pool = super().build_connection_pool_key_attributes(request, verify, cert)
+        # An instance's certificate is issued for the name of its service.
+        name = {"server_hostname": request.service} if place["scheme"] == "https" else {}
+        return {**place, "host": request.host, "port": request.port}, {**pool, **name}
+
+
+class _InstanceResponse(requests.Response):
+    """A response whose instance counts as busy until the body is read or closed."""
+
+    _pick: Pick | None = None
+    """None in a copy that was pickled."""
+    _is_error = False
+
+    def iter_content(self, *args: Any, **options: Any) -> Iterator[Any]:
+        return self._until_end(super().iter_content(*args, **options))
+
+    def _until_end(self, parts: Iterator[Any]) -> Iterator[Any]:
+        try:
+            yield from parts
+        except (requests.ConnectionError, requests.exceptions.ChunkedEncodingError):
+            self._end(is_error=True)
+            raise
+        self._end(is_error=self._is_error)
+
+    def close(self) -> None:
+        try:
+            super().close()
+        finally:
+            self._end(is_error=self._is_error)
+
+    def _end(self, *, is_error: bool) -> None:
+        if self._pick is not None:
+            self._pick.end(is_error=is_error)
+
+
+def _reason_of(error: requests.RequestException) -> object:
+    """Return the exception of urllib3 that requests has wrapped."""
+    reason = error.args[0] if error.args else None
+    return reason.reason if isinstance(reason, MaxRetryError) else reason
+
+
+def _failure_of(error: requests.RequestException) -> Failure:
+    reason = _reason_of(error)
+    if isinstance(error, requests.ConnectTimeout):
+        return Failure.UNSENT | Failure.TIMEOUT
+    if isinstance(reason, NewConnectionError):
+        return Failure.UNSENT
+    # A timeout while the body is being sent arrives as a broken connection.
+    cause = reason.args[-1] if isinstance(reason, ProtocolError) else None
+    if isinstance(error, requests.Timeout) or isinstance(cause, TimeoutError):
+        return Failure.TIMEOUT
+    return Failure.DROPPED if isinstance(error, requests.ConnectionError) else Failure.LOCAL
+
+
+def _is_handshake_error(error: requests.RequestException) -> bool:
+    cause = getattr(_reason_of(error), "__cause__", None)
+    return isinstance(cause, ssl.SSLError | ValueError)
+
+
+class ServiceAdapter(SyncFollowedServices, BaseAdapter):
+    """Sends requests to healthy instances of services, and all others as usual."""
+
+    _no_instance = NowhereToConnect
+
+    def __init__(
+        self,
+        client: sync.Client,
+        zone: str,
+        disk: str | os.PathLike[str] | None,
+        tags: Sequence[str],
+        version: str,
+        keep_expired: Duration,
+        pool_maxsize: int,
+    ) -> None:
+        self._pool_maxsize = pool_maxsize
+        super().__init__(client, zone, disk, tags, version, keep_expired)
+
+    def _open_pools(self) -> None:
+        self._to_instances = _InstanceAdapter(POOLS_MAX, self._pool_maxsize)
+        self._to_other_hosts = HTTPAdapter(pool_maxsize=self._pool_maxsize)
+
+    def send(
+        self,
+        request: requests.PreparedRequest,
+        stream: bool = False,
+        timeout: Any = None,
+        verify: Any = True,
+        cert: Any = None,
+        proxies: Any = None,
+    ) -> requests.Response:
+        """Send a request, and retry it on other instances where that is safe."""
+        self._reset_after_fork()
+        options = {"stream": stream, "timeout": timeout, "verify": verify, "cert": cert}
+        url = urlsplit(request.url or "")
+        host = url.hostname or ""
+        try:
+            if is_service_name(host) and url.port in (None, _DEFAULT_PORTS.get(url.scheme)):
+                return self._send_to_service(host, request, options)
+            return self._to_other_hosts.send(request, proxies=proxies, **options)
+        except NowhereToConnect as error:
+            error.request = request
+            raise
+        except requests.ConnectionError as error:
+            if is_service_name(host) and url.port and Failure.UNSENT in _failure_of(error):
+                error.add_note(port_hint(host))
+            raise
+
+    def _send_to_service(
+        self, service: str, request: requests.PreparedRequest, options: dict[str, Any]
+    ) -> requests.Response:
+        picker, method = self._picker_of(service), request.method or ""
+        is_replayable = request.body is None or isinstance(request.body, bytes | str)
+        kind = NowhereToConnect
+        with Attempts(picker, method, is_replayable=is_replayable) as attempts:
+            while True:
+                try:
+                    target = attempts.next(lambda *place: _InstanceRequest(request, *place))
+                except NoInstance as error:
+                    kind = _ConnectTimedOut if attempts.has_timed_out else kind
+                    raise kind(error.message, **error.details) from None
+                if target is None:
+                    time.sleep(PICK_AGAIN_SECONDS)
+                    continue
+                try:
+                    answer = self._to_instances.send(target, **options)
+                except requests.RequestException as error:
+                    error.request = request
+                    is_untrusted = _is_handshake_error(error)
+                    kind = _HandshakeFailed if is_untrusted else NowhereToConnect
+                    if attempts.may_retry(error, _failure_of(error)):
+                        continue
+                    if is_untrusted:
+                        raise requests.exceptions.SSLError(*error.args, request=request) from error
+                    raise
+                response = _InstanceResponse()
+                vars(response).update(vars(answer), request=request, connection=self)
+                response._pick, response._is_error = attempts.answered(answer.status_code)
+                return response
+
+    def close(self) -> None:
+        """Close the connections, and stop following services until the next request."""
+        self._to_instances.close()
+        self._to_other_hosts.close()
+        self._stop_following()
