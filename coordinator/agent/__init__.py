@@ -8,7 +8,8 @@ and has `store` write it to disk. `checks` keeps the status of each check, using
 active ones. `publisher` compares the registry with what it has written to the cluster, and writes
 the difference under one session. A restart, a lost session and an emptied cluster are therefore the
 same case: nothing counts as written, so everything is written again. The agent never closes its
-session, so its instances outlast a restart.
+session, so its instances outlast a restart. It deregisters them only when the host shuts down.
+`address` has the address under which they are published.
 
 **From the cluster to the host.** `cluster` owns the connection, and feeds one watch of all services
 into `catalog`, the copy that answers queries. Keys can be too many to copy, so `keys` reads and

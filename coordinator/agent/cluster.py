@@ -8,7 +8,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from coordinator.agent.errors import Refusal, is_outage, refusal_of
+from coordinator.agent.errors import Refusal, is_outage, refusal_of, retry_pause
 from coordinator_sdk import Client, _internal
 from coordinator_sdk.errors import (
     AnswerTimeout,
@@ -18,13 +18,13 @@ from coordinator_sdk.errors import (
     InvalidRequest,
 )
 from coordinator_sdk.protocol.kv import Progress
-from coordinator_sdk.protocol.services import ServiceDiscover
+from coordinator_sdk.protocol.services import ServiceChange, ServiceDiscover
 
 if TYPE_CHECKING:
     from coordinator.agent.catalog import Catalog
     from coordinator.agent.settings import Settings
+    from coordinator_sdk._internal import NamespaceStream
     from coordinator_sdk.protocol.requests import BaseRequest
-    from coordinator_sdk.services import ServiceWatch
 
 T = TypeVar("T")
 
@@ -56,8 +56,9 @@ class Cluster:
         self.confirmed_at = 0.0
         self.problem: CoordinatorError | None = ClientClosed("the agent has not connected yet")
         self._has_warned = False
-        self._watch: ServiceWatch | None = None
-        """The watch that feeds the catalog, once it has delivered its first list."""
+        self._refusals = 0
+        self._stream: NamespaceStream | None = None
+        """The stream that feeds the catalog, once it has delivered its first list."""
 
     @property
     def is_live(self) -> bool:
@@ -90,10 +91,9 @@ class Cluster:
     async def _catch_up(self) -> None:
         """Wait until the watch, and then the catalog, have reached the cluster's revision."""
         known, revision = self._catalog.revision, await self._read_revision()
-        watch = self._watch
-        if watch is None or revision < known:
+        stream = self._stream
+        if stream is None or revision < known:
             raise Refusal("the agent is connecting to the cluster", 503)
-        stream = _internal.stream_of(watch)
         while stream.revision < revision:
             with contextlib.suppress(InvalidRequest):  # The watch is being reopened.
                 await self.call(Progress(stream.id))
@@ -114,9 +114,10 @@ class Cluster:
                 assert isinstance(error, CoordinatorError)
                 self._report(error)
                 # A new client would abandon connection attempts that may still succeed.
-                keeps_client = error.retryable and self._watch is None
-            self._watch = None
-            await asyncio.sleep(RETRY_SECONDS)
+                keeps_client = error.retryable and self._stream is None
+                self._refusals = 0 if is_outage(error) else self._refusals + 1
+            self._stream = None
+            await asyncio.sleep(retry_pause(RETRY_SECONDS, self._refusals))
             if not keeps_client:
                 former, self.client = self.client, self._new_client()
                 await _internal.disconnect(former)
@@ -136,15 +137,19 @@ class Cluster:
 
     async def _follow(self) -> None:
         seen, cluster = 0, 0
-        async with self.client.services.watch(statuses=["*"]) as watch:
-            async for instances in watch:
+        watch, stream = _internal.watch_namespace(self.client)
+        async with watch:
+            async for item in watch:
                 current = _internal.connection_of(self.client).conversation.cluster
-                if watch.revision < seen or cluster not in (0, current):
+                if item.revision < seen or cluster not in (0, current):
                     raise ClusterMismatch("the cluster was emptied or restored")
-                self._watch = watch
+                self._stream = stream
                 self._report(None)
-                self._catalog.update(current, watch.revision, instances)
-                seen, cluster = watch.revision, current
+                if isinstance(item, ServiceChange):
+                    self._catalog.update(item)
+                else:
+                    self._catalog.replace(current, item.revision, item.instances)
+                seen, cluster = item.revision, current
         raise ClientClosed("the agent's service watch has ended")
 
     async def _confirm(self) -> None:
@@ -158,9 +163,10 @@ class Cluster:
                     raise
                 self._report(error)
                 continue
-            if self._watch is not None:
+            if self._stream is not None:
                 if revision < known:
                     raise ClusterMismatch("the cluster was emptied or restored")
+                self._refusals = 0
                 self._report(None)
 
     async def _read_revision(self) -> int:

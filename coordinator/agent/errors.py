@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import random
+from typing import Final
+
 from coordinator_sdk.errors import (
     ClusterMismatch,
     CoordinatorError,
@@ -10,6 +13,8 @@ from coordinator_sdk.errors import (
     PermissionDenied,
     Unauthenticated,
 )
+
+REFUSED_PAUSE_SECONDS_MAX: Final = 15.0
 
 
 class CannotStart(Exception):
@@ -49,6 +54,17 @@ def is_outage(error: CoordinatorError) -> bool:
     """Return whether an error means that the cluster did not answer, rather than refused."""
     refusals = (InvalidRequest, Unauthenticated, PermissionDenied, Exhausted)
     return isinstance(error, ClusterMismatch) or not isinstance(error, refusals)
+
+
+def retry_pause(seconds: float, refusals: int) -> float:
+    """Return the pause before a retry: ``seconds``, doubled for each consecutive refusal.
+
+    Only an operator ends a refusal, and all agents that share a role are refused together.
+    """
+    if not refusals:
+        return seconds
+    longest = min(seconds * 2.0 ** min(refusals, 10), REFUSED_PAUSE_SECONDS_MAX)
+    return longest * random.uniform(0.75, 1)
 
 
 def refusal_of(error: CoordinatorError) -> Refusal:

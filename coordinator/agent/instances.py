@@ -23,7 +23,7 @@ def registration_of(
     settings: Settings, service: ServiceDefinition, session: int
 ) -> ServiceRegister:
     """Return the request that registers a service of this host."""
-    metadata = {**service.meta, NODE: settings.node, NODE_ADDRESS: settings.advertise}
+    metadata = {**service.meta, NODE: settings.node, NODE_ADDRESS: settings.advertise.value}
     if service.warning_weight != 1:
         metadata[WARNING_WEIGHT] = str(service.warning_weight)
     if service.tagged_addresses:
@@ -33,7 +33,7 @@ def registration_of(
         service=service.name,
         session=session,
         instance=f"{settings.node}:{service.id}",
-        address=service.address or settings.advertise,
+        address=service.address or settings.advertise.value,
         port=service.port,
         tags=service.tags,
         metadata=metadata,

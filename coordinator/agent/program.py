@@ -5,7 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from typing import TYPE_CHECKING, Final
+import time
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
 
 from coordinator.agent.catalog import Catalog
 from coordinator.agent.cluster import Cluster
@@ -34,15 +37,30 @@ if TYPE_CHECKING:
 UPKEEP_SECONDS: Final = 1.0
 COPY_AGE_SECONDS: Final = 60.0
 """How often an unchanged catalog is written again, to refresh its age."""
+COPY_DISK_RATE: Final = 8_000
+"""Bytes per second that saving the catalog writes on average. It is always written whole, so a
+large one is saved less often, and the cost of a change does not grow with the size."""
 START_INDEX_STEP: Final = 100_000
 """How far a start advances the index: past any that the last run served but did not save."""
 logger = logging.getLogger("coordinator.agent")
 
 
-async def run(
-    settings: Settings, stop: asyncio.Event, reload: asyncio.Event, on_ready: Callable[[], None]
-) -> None:
-    """Run an agent until ``stop`` is set; setting ``reload`` reloads its definition files.
+class Commands(NamedTuple):
+    """The events through which signals control an agent.
+
+    Attributes:
+        stop: Exit, and leave the host's instances registered for the next agent.
+        leave: Deregister the host's instances, and exit.
+        reload: Reload the definition files.
+    """
+
+    stop: asyncio.Event
+    leave: asyncio.Event
+    reload: asyncio.Event
+
+
+async def run(settings: Settings, commands: Commands, on_ready: Callable[[], None]) -> None:
+    """Run an agent until it is told to stop or to leave.
 
     Raises:
         CannotStart: The data directory, a definition file or a port can't be used.
@@ -52,7 +70,7 @@ async def run(
         contextlib.closing(Store(settings.data_dir)) as store,
         listen(settings.host, settings.port) as listener,
     ):
-        await _Agent(settings, store).serve(listener, stop, reload, on_ready)
+        await _Agent(settings, store).serve(listener, commands, on_ready)
 
 
 class _Agent:
@@ -61,7 +79,7 @@ class _Agent:
     def __init__(self, settings: Settings, store: Store) -> None:
         self._settings, self._store = settings, store
         self._waiters = Waiters()
-        self._catalog = catalog = Catalog(self._waiters)
+        self._catalog = catalog = Catalog(self._waiters, settings.node)
         self._cluster = cluster = Cluster(settings, catalog)
         self._registry = registry = Registry(store)
         self._publisher = Publisher(settings, registry, cluster, catalog)
@@ -76,27 +94,22 @@ class _Agent:
             reload_route(self._reloader),
         ]
         self._server = HttpServer(Application(routes, settings.datacenter))
-        self._saved_index, self._saved_at = 0, 0.0
+        self._saved_index = 0
+        self._saved_copy = 0, 0.0
+        """The revision of the catalog on disk, and when the cluster had last confirmed it."""
+        self._next_copy_at = 0.0
         self._is_disk_failing = False
 
     async def serve(
-        self,
-        listener: socket.socket,
-        stop: asyncio.Event,
-        reload: asyncio.Event,
-        on_ready: Callable[[], None],
+        self, listener: socket.socket, commands: Commands, on_ready: Callable[[], None]
     ) -> None:
-        """Serve until ``stop`` is set; an unexpected failure of any part ends the agent."""
+        """Serve until told to exit; an unexpected failure of any part ends the agent."""
         await self._load()
         async with self._serving_dns():
-            await self._run(listener, stop, reload, on_ready)
+            await self._run(listener, commands, on_ready)
 
     async def _run(
-        self,
-        listener: socket.socket,
-        stop: asyncio.Event,
-        reload: asyncio.Event,
-        on_ready: Callable[[], None],
+        self, listener: socket.socket, commands: Commands, on_ready: Callable[[], None]
     ) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -104,24 +117,32 @@ class _Agent:
                 loops = (
                     self._cluster.run(),
                     self._publisher.run(),
-                    self._reloader.run(reload),
+                    self._reloader.run(commands.reload),
+                    self._settings.advertise.follow(self._publisher.publish_all),
                     self._keep_up(),
                     self._remove_overdue(),
                 )
                 background = [tasks.create_task(loop) for loop in loops]
                 serving = tasks.create_task(self._server.serve([listener]))
+                exits = [tasks.create_task(each.wait()) for each in (commands.stop, commands.leave)]
                 on_ready()
-                await stop.wait()
+                await asyncio.wait(exits, return_when=asyncio.FIRST_COMPLETED)
+                if commands.leave.is_set():
+                    await self._publisher.leave()
                 self._waiters.close()
                 self._server.should_exit = True
                 await serving
-                for task in background:
+                for task in (*background, *exits):
                     task.cancel()
         finally:
             self._keys.close()
             self._registry.stop()
+            self._next_copy_at = 0.0
             await self._save()
-            await self._publisher.renew()
+            if commands.leave.is_set():
+                self._store.mark_left()
+            else:
+                await self._publisher.renew()
             await self._cluster.close()
 
     def _serving_dns(self) -> contextlib.AbstractAsyncContextManager[None]:
@@ -138,8 +159,9 @@ class _Agent:
         self._registry.load(trusts_statuses=self._store.downtime < self._settings.session_ttl)
         copy = self._store.read_catalog()
         if copy is not None and copy.namespace == self._settings.namespace:
-            self._catalog.index = copy.index + START_INDEX_STEP
-            self._catalog.update(copy.cluster, copy.revision, copy.instances)
+            self._catalog.index = max(copy.index, self._store.read_index()) + START_INDEX_STEP
+            self._catalog.replace(copy.cluster, copy.revision, copy.instances)
+            self._saved_copy = copy.revision, copy.confirmed_at
             self._cluster.confirmed_at = copy.confirmed_at
         try:
             await self._reloader.load()
@@ -158,27 +180,35 @@ class _Agent:
             await self._save()
 
     async def _save(self) -> None:
-        catalog, confirmed_at = self._catalog, self._cluster.confirmed_at
-        is_due = (
-            catalog.index != self._saved_index or confirmed_at > self._saved_at + COPY_AGE_SECONDS
-        )
         try:
             await self._registry.save_statuses()
             self._store.mark_running()
-            if catalog.revision and is_due:
-                copy = StoredCatalog(
-                    self._settings.namespace,
-                    catalog.cluster,
-                    catalog.revision,
-                    catalog.index,
-                    confirmed_at,
-                    list(catalog.listed.values()),
-                )
-                await self._store.write_catalog(copy)
-                self._saved_index, self._saved_at = copy.index, confirmed_at
+            if (index := self._catalog.index) >= self._saved_index + START_INDEX_STEP // 2:
+                await self._store.write_index(index)
+                self._saved_index = index
+            await self._save_copy()
         except OSError as error:
             if not self._is_disk_failing:
                 logger.error("the agent's state is not being saved: %s", error)
             self._is_disk_failing = True
         else:
             self._is_disk_failing = False
+
+    async def _save_copy(self) -> None:
+        catalog, confirmed_at = self._catalog, self._cluster.confirmed_at
+        revision, at = self._saved_copy
+        is_outdated = catalog.revision != revision or confirmed_at > at + COPY_AGE_SECONDS
+        if not catalog.revision or not is_outdated or time.monotonic() < self._next_copy_at:
+            return
+        copy = StoredCatalog(
+            self._settings.namespace,
+            catalog.cluster,
+            catalog.revision,
+            catalog.index,
+            confirmed_at,
+            list(catalog.listed.values()),
+        )
+        data = msgspec.msgpack.encode(copy)
+        self._next_copy_at = time.monotonic() + len(data) / COPY_DISK_RATE
+        await self._store.write_catalog(data)
+        self._saved_copy = copy.revision, confirmed_at

@@ -8,8 +8,9 @@ import logging
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from coordinator.agent.address import is_private_to_host
 from coordinator.agent.definitions import ServiceDefinition
-from coordinator.agent.errors import Refusal, ServiceRefusal, is_outage, refusal_of
+from coordinator.agent.errors import Refusal, ServiceRefusal, is_outage, refusal_of, retry_pause
 from coordinator.agent.instances import NODE, registration_of
 from coordinator_sdk import _internal
 from coordinator_sdk.errors import CoordinatorError, NotFound, NotHeld, SessionNotFound
@@ -21,7 +22,7 @@ from coordinator_sdk.protocol.services import (
 )
 
 if TYPE_CHECKING:
-    from coordinator.agent.catalog import Catalog
+    from coordinator.agent.catalog import Catalog, InstanceKey
     from coordinator.agent.cluster import Cluster
     from coordinator.agent.registry import LocalService, Registry
     from coordinator.agent.settings import Settings
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 RETRY_SECONDS: Final = 1.0
 SETTLE_SECONDS: Final = 2.0
 """How long a request waits for its change to appear in the catalog."""
+LEAVE_SECONDS: Final = 5.0
+"""How long an unreachable cluster may delay the shutdown of the host."""
 ANNOUNCE_SECONDS: Final = 0.25
 """After this time, local queries learn of a change that has not reached the cluster."""
 BATCH: Final = 64
@@ -47,6 +50,7 @@ class _Written:
         definition: What was registered; None if it has to be registered again.
         revision: The revision of the last write.
         incarnation: The incarnation that was registered.
+        host_address: The address of the host that was registered.
         is_in_maintenance: Whether the agent has reported maintenance.
         is_overruled: Whether an operator has ended that maintenance.
     """
@@ -56,8 +60,20 @@ class _Written:
     definition: ServiceDefinition | None = None
     revision: int = 0
     incarnation: str = ""
+    host_address: str = ""
     is_in_maintenance: bool = False
     is_overruled: bool = False
+
+
+def _warn_if_unreachable(service: ServiceDefinition, host_address: str) -> None:
+    # If the host's own address is unusable too, the agent has warned about that.
+    if is_private_to_host(service.address) and not is_private_to_host(host_address):
+        logger.warning(
+            "other hosts cannot reach the service %r at its address %s; omit the address to use %s",
+            service.id,
+            service.address,
+            host_address,
+        )
 
 
 class Publisher:
@@ -77,7 +93,7 @@ class Publisher:
         self._pending: dict[str, int] = {}
         """For each service that has to be written, the number of its last change."""
         self._changes = 0
-        self._has_swept = self._has_reported_namesake = False
+        self._has_swept = self._has_reported_namesake = self._is_leaving = False
         self._refusals: dict[str, CoordinatorError] = {}
         self._session: Session | None = None
         self._client: Client | None = None
@@ -87,7 +103,7 @@ class Publisher:
         self._wakeup = asyncio.Event()
         self._progress = asyncio.Event()
         registry.on_change = self._on_local_change
-        catalog.on_change = self._find_missing
+        catalog.on_change = self._on_catalog_change
 
     async def settle(self, id: str) -> None:
         """Wait until the catalog shows a service's last change, unless the cluster is unreachable.
@@ -112,6 +128,25 @@ class Publisher:
             with contextlib.suppress(CoordinatorError):
                 await self._cluster.call(LeaseKeepAlive([self._session.id]), SETTLE_SECONDS)
 
+    async def leave(self) -> None:
+        """Deregister the host's instances; the registry keeps them for the next start."""
+        self._is_leaving = True
+        for id in self._written:
+            self._mark(id)
+        try:
+            async with asyncio.timeout(LEAVE_SECONDS):
+                while self._written:
+                    await self._progress.wait()
+        except TimeoutError:
+            logger.warning("this host's instances could not be deregistered, so they will expire")
+        else:
+            logger.info("this host's instances are deregistered")
+
+    def publish_all(self) -> None:
+        """Publish every service again, because the host's address has changed."""
+        for service in self._registry.services.values():
+            self._on_local_change(service.definition, True)
+
     def session_lost(self, reason: str) -> asyncio.Future[None]:
         """Register everything again; the SDK closes the old session once the result is done."""
         self._start_over()
@@ -120,6 +155,7 @@ class Publisher:
 
     async def run(self) -> None:
         """Write changes until cancelled."""
+        refused_rounds = 0
         while True:
             self._wakeup.clear()
             ids, outages = list(self._pending), 0
@@ -128,12 +164,20 @@ class Publisher:
                 outages = sum(await asyncio.gather(*map(self._attempt, batch)))
                 self._progress.set()
                 self._progress = asyncio.Event()
-            if self._pending.keys() <= self._refusals.keys():
+            if not self._has_untried_changes:
                 while self._moves:
                     self._moves.pop().set_result(None)
+            is_refused = self._pending and not self._has_untried_changes
+            pause = retry_pause(RETRY_SECONDS, refused_rounds if is_refused else 0)
+            refused_rounds = refused_rounds + 1 if is_refused else 0
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RETRY_SECONDS if self._pending else None):
+                async with asyncio.timeout(pause if self._pending else None):
                     await self._wakeup.wait()
+
+    @property
+    def _has_untried_changes(self) -> bool:
+        """Whether any change waits that the cluster has not refused."""
+        return not self._pending.keys() <= self._refusals.keys()
 
     def _mark(self, id: str) -> None:
         self._changes += 1
@@ -159,31 +203,39 @@ class Publisher:
             written.definition = None
             self._mark(id)
 
-    def _find_missing(self) -> None:
-        """Register again what the cluster no longer lists, whatever has removed it."""
+    def _on_catalog_change(self, keys: list[InstanceKey] | None) -> None:
         if self._client is not self._cluster.client:
             self._client = self._cluster.client
             self._start_over()
-        for id in self._registry.services:
+        if keys is None:
+            ids = [*self._registry.services.keys() | self._written.keys()]
+        else:
+            prefix = self._instance("")
+            ids = [name.removeprefix(prefix) for _, name in keys if name.startswith(prefix)]
+        for id in ids:
             self._note_listing(id)
-        for id, written in self._written.items():
-            if written.definition is None or written.revision > self._catalog.revision:
-                continue
-            listed = self._catalog.listed.get((written.name, self._instance(id)))
-            if listed is None:
-                written.definition = None
-                self._mark(id)
-            elif listed.session not in written.sessions and not self._has_reported_namesake:
-                # Taking it back would make the two agents overwrite each other without end.
-                self._has_reported_namesake = True
-                logger.error(
-                    "another agent has replaced the instance %r: give each agent its own --node",
-                    listed.instance,
-                )
+            self._find_missing(id)
         if self._cluster.is_live and not self._has_swept:
             self._withdraw_leftovers()
-        if self._pending:
+        if keys is None and self._pending:  # The cluster is reachable again.
             self._wakeup.set()
+
+    def _find_missing(self, id: str) -> None:
+        """Register a service again if the cluster no longer lists it, whatever has removed it."""
+        written = self._written.get(id)
+        if not written or written.definition is None or written.revision > self._catalog.revision:
+            return
+        listed = self._catalog.listed.get((written.name, self._instance(id)))
+        if listed is None:
+            written.definition = None
+            self._mark(id)
+        elif listed.session not in written.sessions and not self._has_reported_namesake:
+            # Taking it back would make the two agents overwrite each other without end.
+            self._has_reported_namesake = True
+            logger.error(
+                "another agent has replaced the instance %r: give each agent its own --node",
+                listed.instance,
+            )
 
     def _note_listing(self, id: str) -> None:
         """Take note of what operators have done to a service."""
@@ -245,7 +297,8 @@ class Publisher:
         return False
 
     async def _write(self, id: str) -> None:
-        service, written = self._registry.services.get(id), self._written.get(id)
+        service = None if self._is_leaving else self._registry.services.get(id)
+        written = self._written.get(id)
         if service and written and written.is_overruled:
             written.is_overruled = False
             await self._end_maintenance(service)
@@ -276,7 +329,9 @@ class Publisher:
         session = await self._open_session()
         (status, reason), report = service.status(), service.report()
         written.is_in_maintenance = False
-        if (written.definition, written.incarnation) != (definition, service.incarnation):
+        host_address = self._settings.advertise.value
+        wanted = definition, service.incarnation, host_address
+        if (written.definition, written.incarnation, written.host_address) != wanted:
             former = set(written.sessions)
             written.sessions.add(session.id)
             request = registration_of(self._settings, definition, session.id)
@@ -290,7 +345,9 @@ class Publisher:
                     written.sessions = former
                 raise
             written.sessions, written.revision = {session.id}, result.revision
-            written.incarnation = service.incarnation
+            if not written.host_address:
+                _warn_if_unreachable(definition, host_address)
+            written.incarnation, written.host_address = service.incarnation, host_address
             written.definition = definition if session is self._session else None
             self._revision = max(self._revision, result.revision)
         change = await self._cluster.call(

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from coordinator.agent.address import HostAddress
+
 
 @dataclass(frozen=True)
 class Settings:
@@ -30,7 +32,7 @@ class Settings:
     port: int
     endpoints: tuple[str, ...]
     node: str
-    advertise: str
+    advertise: HostAddress
     datacenter: str
     namespace: str
     session_ttl: float

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 COPY_FILE: Final = "catalog.msgpack"
+INDEX_FILE: Final = "index"
 STATUSES_FILE: Final = "statuses.json"
 logger = logging.getLogger("coordinator.agent")
 
@@ -100,6 +101,11 @@ class Store:
         with contextlib.suppress(OSError):  # The next agent then merely distrusts the statuses.
             os.utime(self._lock)
 
+    def mark_left(self) -> None:
+        """Make the next agent distrust the statuses, however quickly the host has rebooted."""
+        with contextlib.suppress(OSError):
+            os.utime(self._lock, (0, 0))
+
     def read_services(self) -> list[StoredService]:
         """Read all registrations.
 
@@ -141,6 +147,13 @@ class Store:
             logger.warning("the copy of the catalog in %s is not used: %s", path, error)
             return None
 
+    def read_index(self) -> int:
+        """Read what `write_index` wrote; 0 if there is no usable index."""
+        try:
+            return int((self._root / INDEX_FILE).read_bytes())
+        except (OSError, ValueError):
+            return 0
+
     async def write_service(self, id: str, service: StoredService | None) -> None:
         """Write a registration, or delete it if ``service`` is None."""
         directory, name = str(self._services), f"{hashlib.sha256(id.encode()).hexdigest()}.json"
@@ -159,9 +172,12 @@ class Store:
         data = msgspec.json.encode(statuses)
         await self._run(lambda: write_file(self._files, str(self._root), STATUSES_FILE, data))
 
-    async def write_catalog(self, copy: StoredCatalog) -> None:
-        """Write the copy of the catalog."""
-        data = msgspec.msgpack.encode(copy)
+    async def write_index(self, index: int) -> None:
+        """Write the catalog's index, which is saved more often than a large catalog."""
+        await self._run(lambda: write_file(self._files, str(self._root), INDEX_FILE, b"%d" % index))
+
+    async def write_catalog(self, data: bytes) -> None:
+        """Write the copy of the catalog, which is a `StoredCatalog` in MessagePack."""
         await self._run(lambda: write_file(self._files, str(self._root), COPY_FILE, data))
 
     async def _run(self, work: Callable[[], None]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.agent.instances import NODE, node_address_of, node_of, registration_of
+from coordinator.agent.instances import NODE, registration_of
 from coordinator_sdk.protocol.services import Instance
 
 if TYPE_CHECKING:
@@ -42,9 +42,15 @@ class View:
     def node_address(self, name: str) -> str | None:
         """Return the address of the node with this lowercase name; None if there is none."""
         if name == self._settings.node.lower():
-            return self._settings.advertise
-        instances = self._catalog.instances()
-        return next((node_address_of(i) for i in instances if node_of(i).lower() == name), None)
+            return self._settings.advertise.value
+        return self._catalog.node_address(name)
+
+    def services(self) -> dict[str, list[str]]:
+        """Return the names of all services, with the tags of their instances."""
+        tags = self._catalog.tags()
+        for service in self._registry.services.values():
+            tags.setdefault(service.definition.name, set()).update(service.definition.tags)
+        return {name: sorted(tags[name]) for name in sorted(tags)}
 
     def _instance_of(self, service: LocalService) -> Instance:
         request = registration_of(self._settings, service.definition, session=0)

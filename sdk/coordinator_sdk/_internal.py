@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from ._connection.connection import ClusterConnection
+    from ._parts.reader import Reader
     from .client import Client
-    from .services import ServiceWatch
-    from .services._watch_stream import InstancesStream
+    from .protocol.services import ServiceItem
+    from .services._watch_stream import NamespaceStream as NamespaceStream
     from .sessions import Session
     from .web import ServedPort
 
@@ -29,9 +30,13 @@ async def disconnect(client: Client) -> None:
     await client._reporter.close()
 
 
-def stream_of(watch: ServiceWatch) -> InstancesStream:
-    """Return the stream of a watch, to see how far it has progressed."""
-    return cast("InstancesStream", watch._stream)
+def watch_namespace(client: Client) -> tuple[Reader[ServiceItem], NamespaceStream]:
+    """Return an iterator over the changes of all instances, and the stream behind it."""
+    from ._parts.reader import Reader
+    from .services._watch_stream import NamespaceStream
+
+    stream = NamespaceStream(client.namespace)
+    return Reader(client._link, stream), stream
 
 
 def mark_lost(session: Session, reason: str) -> None:

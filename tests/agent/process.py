@@ -56,6 +56,12 @@ class AgentProcess:
         self._process.terminate()
         return self._process.wait(PATIENCE_SECONDS)
 
+    def leave(self) -> int:
+        """Send the signals with which the unit stops the agent while the host shuts down."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGUSR1)
+        return self.stop()
+
     def hang_up(self) -> None:
         assert self._process is not None
         self._process.send_signal(signal.SIGHUP)

@@ -272,7 +272,7 @@ def test_an_unknown_index_does_not_block_for_the_whole_wait(agent, path):
 
 async def test_a_consistent_query_opens_no_watch(server, client, monkeypatch):
     settings = settings_of(serve.build_parser().parse_args(["agent", "--endpoints", server.url]))
-    catalog = Catalog(Waiters())
+    catalog = Catalog(Waiters(), "host")
     cluster = Cluster(settings, catalog)
     following = asyncio.create_task(cluster.run())
     try:

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from coordinator.agent.address import HostAddress
 from coordinator.agent.definitions import parse_added_check, parse_service, with_checks
 from coordinator.agent.errors import Refusal
 from coordinator.agent.registry import Registry
@@ -31,7 +32,9 @@ async def registry(store):
 @pytest.fixture
 def load(tmp_path, registry):
     """Return a function that writes its arguments to `a.json`, and loads the directory."""
-    settings = Mock(config_dirs=[tmp_path], node="host", advertise="127.0.0.1", namespace="default")
+    settings = Mock(
+        config_dirs=[tmp_path], node="host", advertise=HostAddress("127.0.0.1"), namespace="default"
+    )
 
     async def load(**document) -> None:
         (tmp_path / "a.json").write_text(json.dumps(document))

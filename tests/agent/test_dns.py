@@ -29,8 +29,8 @@ INSTANCES = [
 
 
 def zone_of(revision: int = 1) -> Zone:
-    catalog = Catalog(Waiters())
-    catalog.update(1, revision, INSTANCES)
+    catalog = Catalog(Waiters(), "host")
+    catalog.replace(1, revision, INSTANCES)
     return Zone(View(Mock(node="host"), Mock(services={}), catalog), "DC1")
 
 

@@ -62,6 +62,25 @@ async def test_a_restart_keeps_the_services_in_traffic(member, tmp_path):
             assert "Traceback" not in agent.output()
 
 
+async def test_a_shutdown_of_the_host_deregisters_its_services(member, tmp_path):
+    """After the reboot they return, but must prove their health again."""
+    member.start()
+    async with Client(member.url) as client:
+        with AgentProcess(tmp_path / "agent", member.url, "--session-ttl=3600") as agent:
+            agent.until_live()
+            agent.register("web", Check={"TTL": "10m"})
+            agent.put("agent/check/pass/service:web")
+            await poll(lambda: client.services.discover("web"))
+            assert agent.leave() == 0
+            assert await client.services.discover("web", statuses=["*"]) == []
+            agent.start()
+            await poll(lambda: client.services.discover("web", statuses=["critical"]))
+            member.kill()
+            assert agent.leave() == 0
+            assert "will expire" in agent.output()
+            assert "Traceback" not in agent.output()
+
+
 async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
     # The production profile enables authentication at the first start. An agent that connected
     # just before that would open a session that its user does not own.

@@ -43,10 +43,10 @@ async def test_waiting_queries_are_bounded_and_end_with_their_callers():
 
 
 async def test_instances_of_an_emptied_cluster_stay_for_a_while():
-    catalog = Catalog(Waiters())
-    catalog.update(7, 100, [instance("back"), instance("gone")])
-    catalog.update(7, 1, [])
-    catalog.update(7, 2, [instance("back")])
+    catalog = Catalog(Waiters(), "host")
+    catalog.replace(7, 100, [instance("back"), instance("gone")])
+    catalog.replace(7, 1, [])
+    catalog.replace(7, 2, [instance("back")])
     assert len(catalog.instances()) == 2
     index = catalog.index_of(topic_of("gone"))
     catalog.drop_carried()
@@ -55,16 +55,16 @@ async def test_instances_of_an_emptied_cluster_stay_for_a_while():
 
 
 async def test_the_index_of_a_forgotten_service_does_not_fall():
-    catalog = Catalog(Waiters())
-    catalog.update(7, 1, [instance(f"s{number}") for number in range(DELETED_MAX + 1)])
-    catalog.update(7, 5, [])
+    catalog = Catalog(Waiters(), "host")
+    catalog.replace(7, 1, [instance(f"s{number}") for number in range(DELETED_MAX + 1)])
+    catalog.replace(7, 5, [])
     assert catalog.index_of(topic_of("s0")) == 5
 
 
 async def test_an_answer_is_encoded_once_for_each_change():
-    catalog, bodies = Catalog(Waiters()), iter((b"first", b"second"))
+    catalog, bodies = Catalog(Waiters(), "host"), iter((b"first", b"second"))
     for revision, expected in ((1, b"first"), (2, b"second")):
-        catalog.update(7, revision, [instance("s")] * (revision - 1))
+        catalog.replace(7, revision, [instance("s")] * (revision - 1))
         for _ in range(3):
             assert catalog.answer(topic_of("s"), "query", lambda: next(bodies)) == expected
 

@@ -10,14 +10,16 @@ import pytest
 from coordinator.agent.catalog import Catalog
 from coordinator.agent.cluster import CALL_SECONDS, Cluster
 from coordinator.agent.definitions import parse_service
+from coordinator.agent.errors import REFUSED_PAUSE_SECONDS_MAX
 from coordinator.agent.publisher import Publisher
 from coordinator.agent.registry import Registry
 from coordinator.agent.waiting import Waiters
 from coordinator.cli import serve
 from coordinator.cli.server.agent import settings_of
-from coordinator_sdk import Client, ClusterMismatch, NoSpace, _internal
+from coordinator_sdk import Client, ClusterMismatch, NoSpace, PermissionDenied, _internal
 from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
 from coordinator_sdk._connection.standby import FIRST_SECONDS
+from coordinator_sdk.protocol.services import ServiceRegister, ServiceWatch
 from tests.sdk import model
 from tests.sdk.connection import network
 from tests.sdk.connection.slow_members import Member, play
@@ -33,7 +35,7 @@ async def agent(
     endpoints = ",".join(member.url for member in members)
     command = ["agent", f"--endpoints={endpoints}", "--node=host", "--advertise=10.0.0.1", *flags]
     settings = settings_of(serve.build_parser().parse_args(command))
-    catalog = Catalog(Waiters())
+    catalog = Catalog(Waiters(), "host")
     registry = registry or Registry(AsyncMock())
     cluster = Cluster(settings, catalog)
     publisher = Publisher(settings, registry, cluster, catalog)
@@ -173,7 +175,52 @@ def test_a_refused_deregistration_is_retried():
             await asyncio.sleep(60)
             assert instances(state) == ["host:web"]
             state.refuse = lambda body: None
-            await asyncio.sleep(5)
+            await asyncio.sleep(REFUSED_PAUSE_SECONDS_MAX)
             assert instances(state) == []
 
     play(scene)
+
+
+@pytest.mark.parametrize("refused", [ServiceWatch, ServiceRegister])
+def test_a_refused_agent_backs_off_and_recovers(refused: type):
+    async def scene(members: list[Member]) -> None:
+        state, attempts = members[0].cluster, []
+
+        def refuse(body: object) -> PermissionDenied | None:
+            if not isinstance(body, refused):
+                return None
+            attempts.append(body)
+            return PermissionDenied("the role lacks a permission")
+
+        state.refuse = refuse
+        async with agent(members[:1]) as cluster:
+            await asyncio.sleep(60)
+            attempts.clear()
+            handshakes = members[0].handshakes
+            await asyncio.sleep(60)
+            assert 1 <= len(attempts) <= 6
+            assert members[0].handshakes - handshakes <= 6
+            state.refuse = lambda body: None
+            await asyncio.sleep(REFUSED_PAUSE_SECONDS_MAX + 1)
+            assert cluster.is_live
+            assert instances(state) == ["host:web"]
+
+    play(scene)
+
+
+def test_a_new_address_of_the_host_is_published(caplog: pytest.LogCaptureFixture):
+    async def scene(members: list[Member]) -> None:
+        registry = Registry(AsyncMock())
+        async with agent(members, registry=registry) as cluster:
+            await registry.put(parse_service({"Name": "local", "Address": "127.0.0.1"}), None)
+            await asyncio.sleep(5)
+            cluster._settings.advertise.value = "10.0.0.2"
+            registry.on_change.__self__.publish_all()  # type: ignore[attr-defined]
+            await asyncio.sleep(5)
+            addresses = {
+                each.service: each.address for each in members[0].cluster.instances.values()
+            }
+            assert addresses == {"web": "10.0.0.2", "local": "127.0.0.1"}
+
+    play(scene)
+    assert caplog.text.count("other hosts cannot reach the service 'local'") == 1

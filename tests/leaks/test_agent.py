@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from coordinator.agent import catalog, keys, program
+from coordinator.agent.address import HostAddress
 from coordinator.agent.http.application import Application
 from coordinator.agent.http.server import listen
 from coordinator.agent.settings import Settings
@@ -213,10 +214,11 @@ async def agent(
     ):
         host, port = listener.getsockname()
         settings = Settings(
-            "", host, port, (cluster.url,), NODE, host, "dc1", "default", 60.0, "given"
+            "", host, port, (cluster.url,), NODE, HostAddress(host), "dc1", "default", 60.0, "given"
         )
         running, stop = program._Agent(settings, store), asyncio.Event()
-        serving = asyncio.create_task(running.serve(listener, stop, asyncio.Event(), lambda: None))
+        commands = program.Commands(stop, asyncio.Event(), asyncio.Event())
+        serving = asyncio.create_task(running.serve(listener, commands, lambda: None))
         await until(
             lambda: running._cluster.is_live, interval=POLL_SECONDS, deadline=PATIENCE_SECONDS
         )

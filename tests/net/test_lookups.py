@@ -13,6 +13,7 @@ import httpx
 import pytest
 
 from coordinator.agent import cluster as agent_cluster
+from coordinator.agent.address import HostAddress
 from coordinator.agent.catalog import Catalog
 from coordinator.agent.definitions import CheckDefinition
 from coordinator.agent.probes import probe
@@ -155,8 +156,11 @@ async def test_agent(member: Running, monkeypatch: pytest.MonkeyPatch) -> None:
     """The agent gets its catalog although a lookup takes longer than any of its calls may."""
     name = slow_name(monkeypatch, agent_cluster.CALL_SECONDS + LOOKUP_SECONDS)
     endpoints = (f"http://{name}:{member.port}",)
-    settings = Settings("", "127.0.0.1", 0, endpoints, "node", "", "dc1", "default", 10, "none")
-    catalog = Catalog(Waiters())
+    address = HostAddress("")
+    settings = Settings(
+        "", "127.0.0.1", 0, endpoints, "node", address, "dc1", "default", 10, "none"
+    )
+    catalog = Catalog(Waiters(), "host")
     cluster = agent_cluster.Cluster(settings, catalog)
     following = asyncio.create_task(cluster.run())
     try:

@@ -76,7 +76,7 @@ class AgentRoutes:
             "Server": False,
             "Version": __version__,
         }
-        member = {"Name": settings.node, "Addr": settings.advertise, "Port": settings.port}
+        member = {"Name": settings.node, "Addr": settings.advertise.value, "Port": settings.port}
         member |= {"Tags": {"dc": settings.datacenter}, "Status": 1}
         return json_answer({"Config": config, "Member": member, "Meta": {}})
 

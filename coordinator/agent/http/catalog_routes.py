@@ -146,13 +146,7 @@ class CatalogRoutes:
         )
 
     async def _services(self, query: Query) -> Response:
-        def build() -> dict[str, list[str]]:
-            tags: dict[str, set[str]] = {}
-            for instance in self._view.instances():
-                tags.setdefault(instance.service, set()).update(instance.tags)
-            return {name: sorted(tags[name]) for name in sorted(tags)}
-
-        return await self._answer(query, NAMES, build)
+        return await self._answer(query, NAMES, self._view.services)
 
     async def _service(self, query: Query) -> Response:
         name, tags = _service_name(query), _tags(query)

@@ -68,7 +68,7 @@ class Renderer:
 
     def own_node(self) -> Json:
         """Describe this host."""
-        return self._node(self._settings.node, self._settings.advertise)
+        return self._node(self._settings.node, self._settings.advertise.value)
 
     def node(self, instance: Instance) -> Json:
         """Describe the node of an instance."""

@@ -20,6 +20,7 @@ from coordinator.config import ConfigError
 if TYPE_CHECKING:
     import argparse
 
+    from coordinator.agent.address import HostAddress
     from coordinator.agent.settings import Settings
 
 SESSION_TTL_RANGE: Final = (2.0, 3600.0)
@@ -105,7 +106,7 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
         *_listen_address("--listen", arguments.listen),
         endpoints=urls,
         node=node,
-        advertise=arguments.advertise or _address_facing(urls),
+        advertise=_host_address(arguments.advertise, urls),
         datacenter=arguments.datacenter,
         namespace=arguments.namespace,
         session_ttl=_session_ttl(arguments.session_ttl),
@@ -137,29 +138,25 @@ def _session_ttl(text: str) -> float:
     raise ConfigError([f"--session-ttl: expected {low:g} to {high:g} seconds"])
 
 
-def _address_facing(urls: tuple[str, ...]) -> str:
-    """Return the local address of the route to a member; this sends nothing to the member."""
-    for url in map(urlsplit, urls):
-        try:
-            family, kind, _, _, address = socket.getaddrinfo(
-                url.hostname, url.port or 1, type=socket.SOCK_DGRAM
-            )[0]
-            with socket.socket(family, kind) as route:
-                route.connect(address)
-                return str(route.getsockname()[0])
-        except OSError:
-            continue
+def _host_address(given: str, urls: tuple[str, ...]) -> HostAddress:
+    from coordinator.agent.address import HostAddress, address_facing
+
+    if given:
+        return HostAddress(given)
+    if detected := address_facing(urls):
+        return HostAddress(detected, urls)
     raise ConfigError(["--advertise: required because there is no route to any endpoint"])
 
 
 async def run(settings: Settings, stop: asyncio.Event) -> int:
-    """Run the agent until ``stop`` is set.
+    """Run the agent until ``stop`` is set, or until SIGUSR1 makes it leave the cluster.
 
     Returns:
         The exit status.
     """
-    reload = asyncio.Event()
+    reload, leave = asyncio.Event(), asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload.set)
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, leave.set)
 
     from coordinator.agent import program
     from coordinator.agent.errors import CannotStart
@@ -172,12 +169,12 @@ async def run(settings: Settings, stop: asyncio.Event) -> int:
 
     def announce() -> None:
         status = f"agent {settings.node} serves on {settings.host} port {settings.port}"
-        logger.info("%s, and advertises %s", status, settings.advertise)
+        logger.info("%s, and advertises %s", status, settings.advertise.value)
         systemd.notify(READY=1, STATUS=status)
 
     watchdog = asyncio.create_task(systemd.feed_watchdog())
     try:
-        await program.run(settings, stop, reload, announce)
+        await program.run(settings, program.Commands(stop, leave, reload), announce)
     except (CannotStart, InvalidRequest) as error:
         logger.error("%s", error)
         return 1 if isinstance(error, CannotStart) else 2
