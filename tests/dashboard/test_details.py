@@ -97,6 +97,29 @@ def test_a_service_stays_listed_after_its_last_instance_leaves(tab: Tab, client:
     expect(tab.content.get_by_role("table", name="Status history")).to_contain_text("deregistered")
 
 
+def test_a_change_reloads_only_the_service_that_it_concerns(tab: Tab, client: Client) -> None:
+    """The names are prefixes of one another, which a lookup by prefix must tell apart."""
+    lookups = []
+
+    def note(frame: str | bytes) -> None:
+        if isinstance(frame, str) and '"services.list"' in frame:
+            lookups.append(frame)
+
+    tab.page.on("websocket", lambda socket: socket.on("framesent", note))
+    with client.services.register("pay-eu"), client.services.register("pay") as instance:
+        tab.open("services")
+        rows = tab.content.get_by_role("table", name="Services", exact=True).locator("tbody tr")
+        paying = rows.filter(has_text="pay")
+        expect(cell(paying, "Healthy")).to_have_text(["1 of 1", "1 of 1"])
+        lookups.clear()
+        instance.set_status("critical", "heap exhausted")
+        expect(cell(paying, "Healthy")).to_have_text(["0 of 1", "1 of 1"])
+        instance.deregister()
+        expect(cell(paying, "Name")).to_have_text(["pay-eu"])
+    assert lookups
+    assert all('"prefix":"pay' in frame for frame in lookups), lookups
+
+
 def test_a_consumer_group_shows_who_holds_which_message(tab: Tab, client: Client) -> None:
     """The page names the holder's host and process, the oldest waiting message, the backlog's
     trend and the last acknowledgment."""

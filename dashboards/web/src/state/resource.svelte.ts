@@ -3,13 +3,14 @@
  *
  * A watch with a credit of one event signals a change. It is replaced by a new watch just before each
  * reload, so a flood of changes costs only an occasional reload. A past revision is loaded once.
+ * Data that can be patched keeps its watch, and loads only what the changed keys concern.
  */
 
 import { CoordinatorError } from "coordinator-sdk/connection";
 import type { Params, Result, StreamHandle } from "coordinator-sdk/connection";
 import { untrack } from "svelte";
 
-import type { KeyRange } from "../lib/bytes";
+import { bytesOf, type KeyRange } from "../lib/bytes";
 import { hasParam } from "../lib/connection";
 import type { Harmless } from "../lib/destructive";
 import { records } from "../lib/systemkey";
@@ -25,6 +26,8 @@ const PAGE_ITEMS = 1_000;
 const LONG_LIST_COOLDOWN_FACTOR = 100;
 /** Cooldown per item of a list: reloading a thousand items every second would take 2 % of a core. */
 const COOLDOWN_PER_ITEM_MS = 4;
+/** After this many changes, data is loaded whole instead of being patched. */
+const PATCH_EVENTS_MAX = 1_000;
 const RETRY_MS = 1_500;
 /** Poll interval for a user without permission to watch. */
 const POLL_MS = 5_000;
@@ -36,6 +39,8 @@ export interface Options<T> {
   ask: (revision: number) => Promise<T>;
   /** The key ranges whose changes trigger a reload; `space` 1 holds the domains' records. */
   scopes?: () => (KeyRange & { space?: 0 | 1 })[];
+  /** Bring a value up to date after these keys have changed; undefined to load it whole. */
+  patch?: (value: T, keys: Uint8Array[]) => Promise<T> | undefined;
   /** Reload at this interval even without a change. */
   everyMs?: number;
   /** Whether the data has no history: then the present is loaded even while the past is shown. */
@@ -132,6 +137,8 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
   let previousMs = 0;
   let streams: StreamHandle[] = [];
   let mayWatch = true;
+  /** The keys that have changed since the value was loaded; undefined if some may be missing. */
+  let changedKeys: Uint8Array[] | undefined;
 
   function reloadSoon(): void {
     if (isLoading) isDue = true;
@@ -153,6 +160,7 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
   }
 
   function watchFailed(code: string): void {
+    changedKeys = undefined;
     if (code === "permission_denied") {
       mayWatch = false;
       if (!isLoading) reloadAfter(POLL_MS);
@@ -161,16 +169,34 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
 
   function watch(): void {
     for (const stream of streams) stream.cancel();
+    changedKeys = options.patch && !rev && mayWatch ? [] : undefined;
     streams = (rev || !mayWatch ? [] : (options.scopes?.() ?? [])).map((scope) =>
       cluster.client.stream(
         "watch.create",
-        { ...scope, credit: 1 },
+        { ...scope, credit: options.patch ? PATCH_EVENTS_MAX : 1 },
         {
-          item: (item) => item.type !== "progress" && reloadSoon(),
+          item: (item) => {
+            if (item.type === "progress") return;
+            if (item.type === "events") for (const { kv } of item.events) changedKeys?.push(bytesOf(kv, "key"));
+            else changedKeys = undefined;
+            reloadSoon();
+          },
           ended: (error) => watchFailed(error.code),
         },
       ),
     );
+  }
+
+  function patchOrAsk(): Promise<T> {
+    const keys = changedKeys?.splice(0) ?? [];
+    const mayPatch = keys.length && keys.length < PATCH_EVENTS_MAX && !result.error;
+    const patched = mayPatch && result.value !== undefined ? options.patch?.(result.value, keys) : undefined;
+    if (!patched) {
+      watch();
+      return options.ask(rev);
+    }
+    for (const stream of streams) stream.credit(keys.length);
+    return patched;
   }
 
   function cancelTimers(): void {
@@ -186,10 +212,9 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     isDue = false;
     const began = performance.now();
     let tookMs = 0;
-    watch();
     let pauseMs = options.everyMs ?? 0;
     try {
-      const value = await options.ask(rev);
+      const value = await patchOrAsk();
       if (isStopped) return;
       result.value = value;
       result.error = null;

@@ -3,13 +3,13 @@
   import type { ServiceSummary } from "coordinator-sdk/protocol";
 
   import { count } from "../../lib/format";
-  import { read } from "../../state/resource.svelte";
+  import { serviceSummaries } from "../../state/services.svelte";
   import { session } from "../../state/session.svelte";
   import { STATUSES, trouble } from "../../ui/statuses";
   import FirstService from "./FirstService.svelte";
   import Summary from "./Summary.svelte";
 
-  const answer = read("services.list");
+  const answer = serviceSummaries();
   const services = $derived(
     (answer.value?.services ?? []).toSorted((a, b) => trouble(b) - trouble(a) || b.instances - a.instances),
   );

@@ -11,13 +11,14 @@
   import List from "../../ui/List.svelte";
   import { matching } from "../../ui/matching";
   import Since from "../../ui/Since.svelte";
-  import { SIGNS, STATUSES } from "../../ui/statuses";
+  import { SIGNS } from "../../ui/statuses";
   import type { Column } from "../../ui/table";
   import Actions from "./Actions.svelte";
+  import { rank, type Listed } from "./roster";
 
   interface Props {
     service: string;
-    of: Resource<Instance[]>;
+    of: Resource<Listed>;
     /** Requests another status; absent where that is not allowed. */
     operate: ((instance: Instance, status: string) => void) | undefined;
   }
@@ -28,16 +29,14 @@
   /** The most instances whose history one request returns. */
   const HISTORIES_MAX = 100;
   const status = $derived(place.filters.get("status") ?? "");
-  const ordered = $derived(
-    (of.value ?? [])
-      .filter((instance) => !status || instance.status === status)
-      .toSorted((a, b) => rank(a) - rank(b) || (a.instance < b.instance ? -1 : 1)),
-  );
+  const all = $derived(of.value?.ordered ?? []);
+  const ordered = $derived(status ? all.filter((instance) => instance.status === status) : all);
 
   const ages = resource({
     ask: async () => {
       // Rows that do not match yet may match by their age.
-      const instances: string[] = [...new Set([...shown, ...ordered])].slice(0, HISTORIES_MAX).map(({ instance }) => instance);
+      const first = [...shown.slice(0, HISTORIES_MAX), ...ordered.slice(0, HISTORIES_MAX)];
+      const instances: string[] = [...new Set(first)].slice(0, HISTORIES_MAX).map(({ instance }) => instance);
       if (!instances.length || place.isPast) return undefined;
       const answer = await cluster.client.call("services.history", { namespace: place.namespace, service, instances });
       return new Map(answer.instances.map((history) => [history.instance, history]));
@@ -69,11 +68,6 @@
   ];
   const ACTIONS: Column<Instance> = { title: "Actions", width: 225, cell: actions, isTitleHidden: true, isOptional: true };
   const shown: readonly Instance[] = $derived(matching(ordered, COLUMNS));
-
-  /** Sort key: unknown statuses first, then from worst to best. */
-  function rank({ status }: Instance): number {
-    return Math.max(0, STATUSES.findIndex((name) => name === status));
-  }
 
   /** When an instance got its status; undefined while the loaded history is about an earlier status. */
   function ageOf({ instance, status }: Instance) {
@@ -128,7 +122,7 @@
 
 <List
   {of}
-  total={of.value?.length ?? 0}
+  total={all.length}
   items={shown}
   columns={operate ? [...COLUMNS, ACTIONS] : COLUMNS}
   keyOf={({ instance }) => instance}

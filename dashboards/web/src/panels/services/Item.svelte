@@ -23,32 +23,16 @@
   let { name }: { name: string } = $props();
 
   const REASONS_SHOWN = 5;
-  const NAMES_SHOWN = 8;
 
   // svelte-ignore state_referenced_locally -- another service is another component
   const instances = instancesOf(name);
   let operated = $state.raw<{ instance: Instance; status: string } | null>(null);
 
-  const all = $derived(instances.value ?? []);
-  const statuses = $derived.by(() => {
-    const counts: Record<string, number> = {};
-    for (const { status } of all) counts[status] = (counts[status] ?? 0) + 1;
-    return counts;
-  });
-  /** The reasons for unhealthy statuses, as sentences: each once, the most frequent first. */
-  const reasons = $derived.by(() => {
-    const found = new Map<string, { status: string; reason: string; instances: string[] }>();
-    for (const { status, status_reason: reason, instance } of all) {
-      if (!reason) continue;
-      const key = `${status} ${reason}`;
-      const known = found.get(key) ?? { status, reason, instances: [] };
-      known.instances.push(instance);
-      found.set(key, known);
-    }
-    return [...found.values()].sort((a, b) => b.instances.length - a.instances.length);
-  });
+  const all = $derived(instances.value?.ordered ?? []);
+  const statuses = $derived(instances.value?.statuses ?? {});
+  const reasons = $derived(instances.value?.reasons ?? []);
   const chosenId = $derived(place.filters.get("instance") ?? "");
-  const chosen = $derived(all.find(({ instance }) => instance === chosenId));
+  const chosen = $derived(chosenId ? all.find(({ instance }) => instance === chosenId) : undefined);
   const operate = $derived(
     session.mayChange("service:operate", name)
       ? (instance: Instance, status: string) => void (operated = { instance, status })
@@ -82,12 +66,12 @@
   {#if reasons.length}
     <Card title="Status reasons">
       <ul class="divided" data-fact="reasons">
-        {#each reasons.slice(0, REASONS_SHOWN) as { status, reason, instances } (`${status} ${reason}`)}
+        {#each reasons.slice(0, REASONS_SHOWN) as { status, reason, count: total, examples } (`${status} ${reason}`)}
           <li>
             <strong class={status}><span aria-hidden="true">{SIGNS[status] ?? "?"}</span> {reason}</strong>
             <span class="small dim">
-              {status}: {instances.slice(0, NAMES_SHOWN).join(", ")}
-              {#if instances.length > NAMES_SHOWN}and {count(instances.length - NAMES_SHOWN)} more{/if}
+              {status}: {examples.join(", ")}
+              {#if total > examples.length}and {count(total - examples.length)} more{/if}
             </span>
           </li>
         {/each}

@@ -3,7 +3,7 @@
 
   import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
-  import { read } from "../../state/resource.svelte";
+  import { serviceSummaries } from "../../state/services.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
@@ -16,7 +16,7 @@
   import Departed from "./Departed.svelte";
   import StatusFilter from "./StatusFilter.svelte";
 
-  const answer = read("services.list");
+  const answer = serviceSummaries();
   const status = $derived(place.filters.get("status") ?? "");
   const services = $derived(answer.value?.services ?? []);
   const shown = $derived(

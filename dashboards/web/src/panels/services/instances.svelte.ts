@@ -7,13 +7,14 @@ import { untrack } from "svelte";
 import { cluster } from "../../state/cluster.svelte";
 import { place } from "../../state/place.svelte";
 import { Resource } from "../../state/resource.svelte";
+import { Roster, type Listed } from "./roster";
 
 const AGAIN_MS = 1_000;
 /** Changes within this interval are rendered together. */
 const FRAME_MS = 100;
 
-export function instancesOf(service: string): Resource<Instance[]> {
-  const instances = new Resource<Instance[]>();
+export function instancesOf(service: string): Resource<Listed> {
+  const instances = new Resource<Listed>();
   $effect(() => {
     const { namespace, rev } = place;
     void cluster.epoch;
@@ -24,7 +25,7 @@ export function instancesOf(service: string): Resource<Instance[]> {
 }
 
 function read(
-  instances: Resource<Instance[]>,
+  instances: Resource<Listed>,
   namespace: string,
   service: string,
   revision: number,
@@ -37,7 +38,7 @@ function read(
       .call("services.discover", { namespace, service, revision, statuses: ["*"] })
       .then((answer) => {
         if (isOver) return;
-        instances.value = answer.instances;
+        instances.value = new Roster(answer.instances).listed();
         instances.isFresh = true;
       })
       .catch((error: Error) => {
@@ -48,30 +49,30 @@ function read(
   return () => (isOver = true);
 }
 
-function follow(instances: Resource<Instance[]>, namespace: string, service: string): () => void {
+function follow(instances: Resource<Listed>, namespace: string, service: string): () => void {
   let isOver = false;
   let timer = 0;
-  let byId = new Map<string, Instance>();
+  let roster = new Roster();
   let stream: StreamHandle;
 
   function show(): void {
     timer = 0;
-    instances.value = [...byId.values()];
+    instances.value = roster.listed();
     instances.isFresh = true;
   }
 
   function replace(all: Instance[]): void {
-    byId = new Map(all.map((instance) => [instance.instance, instance]));
+    roster = new Roster(all);
     show();
   }
 
   /** A watch requires a leader, but a member without one still answers reads. */
   async function readLocalState(): Promise<void> {
-    if (byId.size) return;
+    if (roster.size) return;
     try {
       const request = { namespace, service, statuses: ["*"], serializable: true };
       const answer = await cluster.client.call("services.discover", request);
-      if (!isOver && !byId.size) replace(answer.instances);
+      if (!isOver && !roster.size) replace(answer.instances);
     } catch (error) {
       if (!isOver) instances.error = error as Error;
     }
@@ -88,8 +89,8 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
             replace(item.instances);
             return;
           }
-          for (const instance of item.changed) byId.set(instance.instance, instance);
-          for (const instance of item.removed) byId.delete(instance.instance);
+          for (const instance of item.changed) roster.put(instance);
+          for (const instance of item.removed) roster.remove(instance.instance);
           timer ||= window.setTimeout(show, FRAME_MS);
         },
         ended: (error) => {
