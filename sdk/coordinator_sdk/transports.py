@@ -26,6 +26,7 @@ from ._by_name import followed as _followed
 from ._by_name.attempts import PICK_AGAIN_SECONDS, Attempts, Failure, is_service_name, port_hint
 from ._by_name.followed import AsyncFollowedServices, SyncFollowedServices
 from ._by_name.followed import Copy as Copy  # A name of earlier releases.
+from ._parts.verified_names import require_verified_name
 from .errors import NoInstance
 
 if TYPE_CHECKING:
@@ -178,13 +179,15 @@ class _Attempts(Attempts):
             raise ValueError(host) from error
         # An instance's certificate is issued for the name of its service.
         extensions = {"sni_hostname": request.url.host, **request.extensions}
-        return httpx.Request(
+        addressed = httpx.Request(
             request.method,
             url,
             headers=request.headers,
             stream=request.stream,
             extensions=extensions,
         )
+        require_verified_name(addressed)
+        return addressed
 
     def failed(self, error: httpx.TransportError) -> None:
         """Record a failed attempt; raise ``error`` if the request must not be retried."""

@@ -157,6 +157,29 @@ def test_an_instance_must_prove_that_it_is_the_service(lab, tmp_path):
     assert not impostor.requests
 
 
+def test_a_connection_to_one_service_carries_no_request_for_another(lab, tmp_path):
+    """Billing has taken the address of an instance of web, and the caller uses both services."""
+    authority = Authority(tmp_path)
+    billing = lab.server("b", tls=authority.context("billing"))
+    caller = lab.caller(billing, authority=authority.file)
+    lab.add(caller, "billing", billing)
+    caller.request("GET", "https://billing/")
+    with pytest.raises(lab.library.untrusted, match="(?i)hostname"):
+        caller.request("POST", "https://web/")
+    caller.request("GET", "https://billing/")
+    assert [head["Host"] for _, _, head, _ in billing.requests] == ["billing"] * 2
+
+
+def test_services_that_share_an_address_each_reuse_their_connection(lab, tmp_path):
+    authority = Authority(tmp_path)
+    server = lab.server("a", tls=authority.context("web", "billing"))
+    caller = lab.caller(server, authority=authority.file)
+    lab.add(caller, "billing", server)
+    for service in ("web", "billing") * 3:
+        assert caller.request("GET", f"https://{service}/").text == "a"
+    assert len(server.connections) == 2
+
+
 def test_a_handshake_that_times_out_is_a_failure_to_connect(lab):
     silent = lab.stopped("silent")
     with socket.create_server(("127.0.0.1", 0)) as listener:

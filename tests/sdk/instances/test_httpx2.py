@@ -1,6 +1,8 @@
 """Calls by name from httpx2 clients return that library's responses and errors."""
 
+import ssl
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -8,7 +10,9 @@ import httpx2
 import pytest
 
 from coordinator_sdk import Client, NoInstance, sync
+from tests.sdk.instances.http_instances import Server
 from tests.sdk.instances.world import World, instance
+from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.parametrize("inner", [httpx, httpx2])
 
@@ -53,3 +57,24 @@ def test_a_safe_request_is_retried(inner: Any, coordinator_sync_client: sync.Cli
 
     with httpx2.Client(transport=transport_of(coordinator_sync_client, inner, answer)) as http:
         assert http.get("http://web/").content == b"tea"
+
+
+async def test_a_connection_to_one_service_carries_no_request_for_another(
+    inner: Any, tmp_path: Path
+) -> None:
+    authority = Authority(tmp_path)
+    server = Server("billing", tls=authority.context("billing"))
+    registered = instance("a", address="127.0.0.1")
+    registered.port = server.port
+    pool = inner.AsyncHTTPTransport(verify=ssl.create_default_context(cafile=authority.file))
+    client = Client("http://127.0.0.1:1")
+    transport: Any = client.services.transport(inner=pool)
+    for service in ("web", "billing"):
+        transport._pickers[service] = World(registered).picker
+    try:
+        async with httpx2.AsyncClient(transport=transport) as http:
+            assert (await http.get("https://billing/")).text == "billing"
+            with pytest.raises(httpx2.ConnectError, match="(?i)hostname"):
+                await http.post("https://web/")
+    finally:
+        server.stop()
