@@ -6,8 +6,10 @@ redirects and authentication therefore belong to the service, whichever instance
 
 from __future__ import annotations
 
+import contextlib
 import ssl
 import time
+import weakref
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
@@ -22,6 +24,7 @@ from requests.adapters import BaseAdapter, HTTPAdapter
 from urllib3.connection import HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, MaxRetryError, NewConnectionError, ProtocolError
 
+from .._connection.clock import now
 from ..errors import NoInstance
 from .attempts import PICK_AGAIN_SECONDS, Attempts, Failure, is_service_name, port_hint
 from .followed import SyncFollowedServices
@@ -36,6 +39,8 @@ if TYPE_CHECKING:
 
 POOLS_MAX: Final = 100
 """The number of instances to which idle connections are kept."""
+IDLE_SECONDS: Final = 60.0
+"""The connections to an instance that got no request for this long yield to a new instance."""
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
@@ -89,6 +94,24 @@ class _InstanceAdapter(HTTPAdapter):
         super().init_poolmanager(*args, **options)
         pools = self.poolmanager.pool_classes_by_scheme
         self.poolmanager.pool_classes_by_scheme = {**pools, "https": _TlsPool}
+        self._used_at: weakref.WeakKeyDictionary[object, float] = weakref.WeakKeyDictionary()
+
+    def get_connection_with_tls_context(self, *args: Any, **options: Any) -> Any:
+        pool = super().get_connection_with_tls_context(*args, **options)
+        is_new = pool not in self._used_at
+        self._used_at[pool] = now()
+        if is_new:
+            self._drop_idle_pools()
+        return pool
+
+    def _drop_idle_pools(self) -> None:
+        """Release the sockets of replaced instances, which urllib3 would never look at again."""
+        pools, at = self.poolmanager.pools, now()
+        for key in pools.keys():  # The container itself refuses iteration.
+            pool = pools.get(key)
+            if pool is not None and at - self._used_at.get(pool, at) > IDLE_SECONDS:
+                with contextlib.suppress(KeyError):  # Another thread was faster.
+                    del pools[key]
 
     def build_connection_pool_key_attributes(
         self, request: requests.PreparedRequest, verify: Any, cert: Any = None

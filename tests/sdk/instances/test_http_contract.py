@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from coordinator_sdk import InvalidRequest, NoInstance, sync
+from coordinator_sdk._by_name import requests_adapter
 from coordinator_sdk.testing import running
 from tests.sdk.instances.http_instances import LIBRARIES, Requests, Server
 from tests.sdk.instances.world import World, instance
@@ -187,6 +188,24 @@ def test_a_handshake_that_times_out_is_a_failure_to_connect(lab):
         with pytest.raises(lab.library.connect_timeout) as caught:
             lab.caller(silent).request("POST", "https://web/", timeout=0.05)
     assert isinstance(caught.value, NoInstance)
+
+
+def test_the_adapter_keeps_no_connections_to_instances_of_earlier_deployments(monkeypatch):
+    clock = [0.0]
+    monkeypatch.setattr(requests_adapter, "now", lambda: clock[0], raising=False)
+    with contextlib.ExitStack() as stack:
+        lab = Lab(Requests, stack)
+        old, new, steady = (lab.server(name) for name in ("old", "new", "steady"))
+        caller = lab.caller(old)
+        lab.add(caller, "billing", steady)
+        for service in ("web", "billing"):
+            caller.request("GET", f"http://{service}/")
+        clock[0] += 3600
+        lab.add(caller, "web", new)
+        for service in ("billing", "web", "billing"):
+            caller.request("GET", f"http://{service}/")
+        block_until("the old connection to end", lambda: old.connections[0].fileno() == -1)
+        assert len(steady.connections) == 1
 
 
 def test_redirects_are_followed_by_name(lab):
