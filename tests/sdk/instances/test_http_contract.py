@@ -192,7 +192,7 @@ def test_a_handshake_that_times_out_is_a_failure_to_connect(lab):
 
 def test_the_adapter_keeps_no_connections_to_instances_of_earlier_deployments(monkeypatch):
     clock = [0.0]
-    monkeypatch.setattr(requests_adapter, "now", lambda: clock[0], raising=False)
+    monkeypatch.setattr(requests_adapter, "now", lambda: clock[0])
     with contextlib.ExitStack() as stack:
         lab = Lab(Requests, stack)
         old, new, steady = (lab.server(name) for name in ("old", "new", "steady"))
