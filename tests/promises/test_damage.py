@@ -103,7 +103,7 @@ def test_a_diverged_member_rejects_all_requests(leads: bool):
         parted_at = members.cluster.loop.now
         while wrong.refusal is None:
             await asyncio.sleep(0.02)
-            if members.cluster.leader is not None:  # If it led, it does not any more.
+            if wrong.refusal is None:  # Otherwise it may be a leader that is handing over.
                 await members.leader().execute(Put(b"other", b""))
             assert members.cluster.loop.now <= parted_at + 2 * BUSY_MS / 1000
         with pytest.raises(Unavailable):

@@ -104,7 +104,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         context: contextvars.Context | None = None,
     ) -> _Handle:
         """Run a callback after some virtual seconds."""
-        return self._add_timer(self.now + delay, callback, args, context)
+        return self.call_at(self.now + delay, callback, *args, context=context)
 
     def call_at(  # type: ignore[override]
         self,
@@ -114,15 +114,6 @@ class VirtualLoop(asyncio.BaseEventLoop):
         context: contextvars.Context | None = None,
     ) -> _Handle:
         """Run a callback at a virtual time."""
-        return self._add_timer(when, callback, args, context)
-
-    def _add_timer(
-        self,
-        when: float,
-        callback: Callable[..., Any],
-        args: tuple[Any, ...],
-        context: contextvars.Context | None,
-    ) -> _Handle:
         # What is due at the same moment comes in the order in which it was asked for.
         self._timers_made = number = self._timers_made + 1
         handle = _Handle()
