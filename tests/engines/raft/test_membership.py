@@ -42,7 +42,7 @@ from coordinator_sdk.protocol.cluster import (
 from coordinator_sdk.protocol.kv import Put
 from tests.node.replicas import Replicas
 from tests.node.running import config, running
-from tests.replica.cores import core_of, forget_leader
+from tests.replica.raw import raw_of
 
 URL = "http://127.0.0.1:2390"
 LEARNER = MemberAdd([URL], member=4)
@@ -125,7 +125,7 @@ def test_the_strict_check_can_be_switched_off():
     leader = group.leader
     lenient = Membership(
         leader,
-        core_of(leader),
+        raw_of(leader),
         is_linked=lambda other: False,
         schedule=lambda: None,
         election_timeout_ms=1000,
@@ -231,11 +231,8 @@ def test_leadership_moves_to_the_longest_log_by_default():
     group.down = {2}
     group.execute(Put(b"a", b"1"))
     group.down = set()
-    core = core_of(group.leader)
-    lagging, current = core.match_of(2), core.match_of(3)
-    assert lagging is not None
-    assert current is not None
-    assert lagging < current
+    progress = raw_of(group.leader).raft.tracker.progress
+    assert progress[2].match < progress[3].match
     assert transfer(group) == [3]
     group.down = {1}
     assert transfer(group, member=3) == [2]
@@ -289,7 +286,7 @@ async def test_a_transfer_can_be_awaited():
 def test_a_transfer_without_a_leader_fails():
     """A member that knows no leader reports that."""
     group = Replicas(3)
-    forget_leader(group.by_id[2])
+    raw_of(group.by_id[2]).forget_leader()
     [error] = transfer(group, 3, member=2)
     assert isinstance(error, NoLeader)
 
