@@ -67,6 +67,20 @@ def test_a_stuck_lock_is_marked_wherever_it_appears(
     waiting.join(20)
 
 
+def test_the_history_of_a_lock_follows_a_hand_over_at_once(tab: Tab, client: Client) -> None:
+    """The page's periodic reloads are disabled, so only the change can cause a reload."""
+    tab.page.add_init_script(
+        "const later = setTimeout;"
+        "window.setTimeout = (work, ms, ...rest) => (ms === 5000 ? 0 : later(work, ms, ...rest));"
+    )
+    outcomes = cell(tab.fact("history"), "Outcome")
+    with client.locks.lock("handed-over"):
+        tab.open("locks", "handed-over")
+        expect(outcomes).to_have_text(["Still active"])
+    with client.locks.lock("handed-over"):
+        expect(outcomes).to_have_text(["Still active", "Released"])
+
+
 def test_a_service_shows_its_status_history(
     tab: Tab, client: Client, server: EmbeddedCoordinator
 ) -> None:

@@ -43,11 +43,12 @@
   }
 </script>
 
-<label class="visually-hidden" for="{uid}-namespace">Namespace</label>
+<label for="{uid}-namespace">namespace</label>
 <select
   id="{uid}-namespace"
   data-fact="namespace"
   title="Namespace"
+  aria-label="Namespace"
   value={place.namespace}
   onchange={(event) => place.enter(event.currentTarget.value)}
 >
@@ -58,5 +59,16 @@
   select {
     width: auto;
     max-width: 160px;
+  }
+
+  label {
+    color: var(--fg-2);
+  }
+
+  /* A narrow bar has no space for the label. */
+  @media (max-width: 1180px) {
+    label {
+      display: none;
+    }
   }
 </style>

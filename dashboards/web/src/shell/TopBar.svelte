@@ -55,7 +55,7 @@
   {/if}
   <dl>
     {#if cluster.hello}
-      <div class="wide"><dt>connected to</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
+      <div class="wide"><dt>member</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
     {/if}
     <div>
       <dt>revision</dt>

@@ -1,6 +1,7 @@
 <!-- Past holders, newest first: how long each grant lasted and how it ended. -->
 <script lang="ts">
   import type { GrantDomain, PastGrant } from "coordinator-sdk/protocol";
+  import { untrack } from "svelte";
 
   import { span } from "../lib/format";
   import { holderName, ownerNote } from "../lib/holders";
@@ -14,13 +15,22 @@
   interface Props {
     domain: GrantDomain;
     name: string;
+    /** Identifies the holders that the page shows. The history is reloaded when they change. */
+    holders: string;
   }
 
-  let { domain, name }: Props = $props();
+  let { domain, name, holders }: Props = $props();
 
   const STEP = 20;
   let limit = $state(STEP);
   const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000 });
+  // svelte-ignore state_referenced_locally -- the first load needs no reload
+  let loadedFor = holders;
+  $effect(() => {
+    if (holders === loadedFor) return;
+    loadedFor = holders;
+    untrack(() => history.reload());
+  });
 
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {

@@ -33,6 +33,9 @@
     scopes: () =>
       ["holder", "waiter"].map((part) => records(place.namespace, kind.domain, part, name)),
   });
+  const holders = $derived(
+    [answer.value?.holder, ...(answer.value?.shared?.holders ?? [])].map((holder) => holder?.token).join(),
+  );
 </script>
 
 <Detail domain={kind.domain} {name}>
@@ -46,6 +49,6 @@
     {/snippet}
   </Loaded>
   <Card title={kind.changes ?? "Holder history"}>
-    <GrantHistory domain={kind.domain as GrantDomain} {name} />
+    <GrantHistory domain={kind.domain as GrantDomain} {name} {holders} />
   </Card>
 </Detail>

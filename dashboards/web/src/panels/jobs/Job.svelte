@@ -65,7 +65,7 @@
       {#if last.error}<p class="bad name">{last.error}</p>{:else}<Outcome name={job.name} />{/if}
     </Card>
   {/if}
-  <Card title="Run history"><GrantHistory domain="jobs" name={job.name} /></Card>
+  <Card title="Run history"><GrantHistory domain="jobs" name={job.name} holders="{runner?.token} {last?.token}" /></Card>
 </Detail>
 {#if deleted}
   <Confirm
