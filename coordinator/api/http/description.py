@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from typing import TYPE_CHECKING, Any, Final
 
 from fastapi.openapi.utils import get_openapi
@@ -22,31 +23,38 @@ if TYPE_CHECKING:
 
     from coordinator.node.clients.turns import Turns
 
-INTRODUCTION: Final = (
-    "Service discovery, locks, leader elections and topics on a replicated key-value store.\n"
-    "\n"
-    "Ids are 16 hexadecimal digits, and revisions and tokens are numbers. Bytes are sent as text, "
-    "with an\n"
-    "`encoding` field of `utf-8` or `base64`. Every error has the same body, with a stable "
-    "`code`. The\n"
-    "headers `coordinator-cluster`, `coordinator-member`, `coordinator-term` and "
-    "`coordinator-revision`\n"
-    "identify the responding member and its state. If that member has no leader,\n"
-    "`coordinator-leaderless-ms` says how stale the response may be. The same operations are "
-    "available\n"
-    "over the WebSocket at `/v1/ws`.\n"
-    "\n"
-    "In a path, write a slash that is part of a name as `%2F`. Unknown query parameters are "
-    "rejected,\n"
-    "except those that begin with `_`.\n"
-)
-CORE_TAGS: Final = ("Keys", "Leases", "Sessions", "Cluster", "Maintenance", "Auth", "Health")
-"""The OpenAPI tags that belong to no domain, in display order."""
+INTRODUCTION: Final = """\
+Service discovery, locks, leader elections and topics on a replicated key-value store.
+
+Registrations and locks belong to a session, and end with it. To try them here:
+
+1. Open a session with `POST /v1/sessions`, using the body `{"ttl_ms": 600000}` so that it lasts
+   ten minutes. Copy `session` from the response.
+2. Register a service with `POST /v1/services/{service}/instances`, or take a lock with
+   `POST /v1/locks/{name}/acquire`. Replace the example's `session` with yours.
+3. Keep the session alive with `POST /v1/sessions/{session}/keepalive`, or close it with
+   `DELETE /v1/sessions/{session}`.
+
+IDs are 16 hexadecimal digits, and revisions and tokens are numbers. Bytes are sent as text, with an
+`encoding` field of `utf-8` or `base64`. Every error has the same body, with a stable `code`. The
+headers `coordinator-cluster`, `coordinator-member`, `coordinator-term` and `coordinator-revision`
+identify the responding member and its state. If that member has no leader,
+`coordinator-leaderless-ms` says how stale the response may be. The same operations are available
+over the WebSocket at `/v1/ws`.
+
+In a path, write a slash that is part of a name as `%2F`. Unknown query parameters are rejected,
+except those that begin with `_`.
+"""
+FIRST_TAG: Final = "Sessions"
+"""Comes before the domains, because most of their operations need a session."""
+CORE_TAGS: Final = ("Keys", "Leases", "Cluster", "Maintenance", "Auth", "Health")
+"""The other OpenAPI tags that belong to no domain, in display order."""
 BEARER: Final = {
     "type": "http",
     "scheme": "bearer",
     "description": "An API key, or the token that `POST /v1/auth/login` returns. Needed once "
-    "authentication is on; a browser that has logged in sends its cookie instead.",
+    "authentication is on; a browser that has logged in sends its cookie instead. A change that "
+    "is authenticated by a cookie also needs the header `X-Coordinator-CSRF: 1`.",
 }
 
 
@@ -100,7 +108,7 @@ def _describe(routes: Sequence[BaseRoute]) -> bytes:
 def _complete(schema: dict[str, Any]) -> None:
     """Add to the OpenAPI document what FastAPI can't derive from the routes.
 
-    That is the schemas of answers, the security scheme, and the order of tags: domains first.
+    That is the schemas of answers, the security scheme, and the order of tags.
     """
     components = schema.setdefault("components", {})
     schemas = components.setdefault("schemas", {})
@@ -112,8 +120,10 @@ def _complete(schema: dict[str, Any]) -> None:
     for path in schema["paths"].values():
         for operation in path.values():
             operation["responses"].pop("422", None)
+            # Before Python 3.13, a docstring keeps its indentation, which Markdown shows as code.
+            operation["description"] = inspect.cleandoc(operation.get("description", ""))
             tags |= dict.fromkeys(operation["tags"])
             is_open = operation["operationId"] in OPEN_ROUTES or operation["tags"] == ["Health"]
             operation["security"] = [] if is_open else [{"bearer": []}, {}]
-    domains = [tag for tag in tags if tag not in CORE_TAGS]
-    schema["tags"] = [{"name": tag} for tag in (*domains, *CORE_TAGS)]
+    domains = [tag for tag in tags if tag not in (FIRST_TAG, *CORE_TAGS)]
+    schema["tags"] = [{"name": tag} for tag in (FIRST_TAG, *domains, *CORE_TAGS)]

@@ -29,7 +29,15 @@ async def test_the_document_lists_domains_before_operator_groups(member: Running
     tags = [tag["name"] for tag in described["tags"]]
     used = {one["tags"][0] for path in described["paths"].values() for one in path.values()}
     assert set(tags) == used
-    assert tags == ["Latches", *CORE_TAGS]
+    assert tags == ["Sessions", "Latches", *CORE_TAGS]
+
+
+@pytest.mark.medium
+async def test_no_description_is_indented_like_a_code_block(member: Running) -> None:
+    paths = (await member.request("GET", "/openapi.json")).json["paths"]
+    texts = [one["description"] for path in paths.values() for one in path.values()]
+    assert any("\n\n" in text for text in texts)
+    assert [text for text in texts if "\n\n    " in text and "::" not in text] == []
 
 
 async def test_the_document_says_what_needs_a_credential(member: Running) -> None:
