@@ -55,10 +55,15 @@ EPILOG = (
     "--endpoints. COORDINATOR_ENDPOINTS and etcdctl's environment variables are also read."
 )
 
+_CORE_COMMANDS: Final = [
+    DOMAIN_COMMANDS[domain] for domain in ("services", "locks", "elections", "topics")
+]
 SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
+    "services, locks, elections and topics": (*_CORE_COMMANDS, consumer, run),
     "keys": (kv, watch, txn, lease),
-    "services, locks, topics and more": (
-        *(run, *DOMAIN_COMMANDS.values(), consumer, config, session),
+    "other primitives": (
+        *(module for module in DOMAIN_COMMANDS.values() if module not in _CORE_COMMANDS),
+        *(config, session),
     ),
     "cluster operations": (
         *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),

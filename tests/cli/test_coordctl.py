@@ -208,8 +208,9 @@ def test_a_lock_is_held_while_a_command_runs(ctl: Ctl) -> None:
 
 def test_waiters_are_served_in_order(ctl: Ctl) -> None:
     """A second holder waits in the queue, which is shown, until the first is interrupted."""
-    first = ctl.start("lock", "mx")
+    first = ctl.start("lock", "mx", "--reason", "nightly import")
     first.shows("holding lock 'mx'")
+    assert ctl.ok("lock", "show", "mx").endswith(", reason: nightly import\n")
     second = ctl.start("lock", "mx", "echo", "mine now")
     block_until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("lock", "show", "mx"))
     assert second.stdout == ""
@@ -535,7 +536,9 @@ def test_an_instance_lives_as_long_as_its_command(ctl: Ctl) -> None:
     """service register with a command returns its exit code and deregisters."""
     done = ctl.run("service", "register", "short", "h:1", "--", *PYTHON, "raise SystemExit(4)")
     assert done.returncode == 4
-    assert ctl.ok("service", "show", "short").count("\n") == 1
+    shown = ctl.run("service", "show", "short")
+    assert (shown.returncode, shown.stdout.count("\n")) == (0, 1)
+    assert "coordctl service ls" in shown.stderr
 
 
 def test_retention_rule_commands(ctl: Ctl) -> None:

@@ -50,7 +50,7 @@ def test_coordctl_lists_commands_before_flags() -> None:
     """Commands are listed in sections before the global flags, which only the first page has."""
     page = coordctl.build_parser().format_help()
     titles = re.findall(r"^(\w.*):$", page, re.MULTILINE)
-    assert titles[:3] == ["examples", "keys", "services, locks, topics and more"]
+    assert titles[:3] == ["examples", "services, locks, elections and topics", "keys"]
     assert titles[-1] == "global flags"
     assert "\ncommands:\n" not in page, "a command without a section"
 

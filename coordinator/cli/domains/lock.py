@@ -196,7 +196,7 @@ def lines(lock: LockInfo) -> Iterator[str]:
             f"{'  by' if lock.shared else f'{lock.name} is held by'} {output.process(holder)}, "
             f"owner {holder.owner}, token {holder.token}, for {output.since(holder.since_ms)}"
             f"{f', ticket {holder.ticket}' if lock.shared else ''}"
-            f"{_together(holder.also)}"
+            f"{_together(holder.also)}{f', reason: {holder.reason}' if holder.reason else ''}"
         )
     for place, waiter in enumerate(lock.queue, 1):
         since = output.since(waiter.since_ms)
