@@ -1,4 +1,4 @@
-# Everything a developer runs. Works with GNU make 3.81 (macOS) and newer.
+# `make help` lists the targets. This file works with GNU make 3.81 (macOS) and newer.
 
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
@@ -7,8 +7,8 @@ PYTHON ?= python3
 PORT ?= 2379
 DATA ?= .data
 ENGINE ?=
-# Tools and `make cluster` also keep files in .data, and a member refuses a directory with foreign
-# files. So it gets a folder of its own there, unless its data already lies in .data itself.
+# Tools and `make cluster` also keep files in .data, and a member refuses a directory that has other
+# files. The member therefore uses a subfolder, unless its data is already in .data itself.
 HAS_MEMBER = $(wildcard .data/log .data/state.db)
 RAFT_DATA = $(if $(filter .data .data/,$(DATA)),$(if $(HAS_MEMBER),.data,.data/raft),$(DATA))
 RUN_DATA = $(if $(filter-out raft,$(ENGINE)),$(DATA)/$(ENGINE),$(RAFT_DATA))
@@ -17,6 +17,7 @@ export PYTHON
 export PYTHONDONTWRITEBYTECODE :=
 
 BIN := .venv/bin
+QUIETLY := sh tools/quietly.sh
 RUN_STAMP := .venv/.installed-run
 DEV_STAMP := .venv/.installed-dev
 
@@ -31,23 +32,24 @@ $(RUN_STAMP): requirements.lock pyproject.toml sdk/pyproject.toml
 $(DEV_STAMP): requirements-dev.lock requirements.lock pyproject.toml sdk/pyproject.toml
 	@sh tools/venv.sh dev
 
+##@ Every day
+
 .PHONY: help
 help: ## List the targets
-	@awk 'BEGIN {FS = ":[^#]*## "} /^[a-z-]+:[^#]*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
-
-# ---------------------------------------------------------------- using it
+	@awk 'BEGIN {FS = ":[^#]*## "} /^##@ / {printf "\n%s\n", substr($$0, 5)} \
+		/^[a-z-]+:[^#]*## / {printf "  make %-19s %s\n", $$1, $$2}' Makefile
 
 # Fails early, before anything is installed, if the server could not start.
 .PHONY: preflight
 preflight:
 	@sh tools/venv.sh check "$(PORT)"
 
-# Quick when nothing has changed; if it can't be built, the server runs without it.
+# This is quick if nothing has changed. If the dashboard cannot be built, the server runs without it.
 .PHONY: dashboard-if-possible
 dashboard-if-possible: $(RUN_STAMP)
 	@sh tools/dashboard.sh try
 
-# Takes a minute or two the first time, so it runs in the background.
+# The first build takes a minute or two, so it runs in the background.
 .PHONY: manual-in-background
 manual-in-background: $(RUN_STAMP)
 	@[ -f dashboards/manual/dist/index.html ] || { \
@@ -79,17 +81,58 @@ dashboard: $(RUN_STAMP) ## Build the dashboard that the server serves at /
 docs: $(DEV_STAMP) ## Build the manual that the server serves at /manual/; SERVE=1 also serves it
 	@$(BIN)/python -m tools.manual $(if $(SERVE),serve)
 
-# ---------------------------------------------------------------- checking it
-
 # tests/shape is left to `make check`. Each file runs in one process, so that its tests share
 # their servers. Some tests wait, so there is one process more than there are cores.
 # Tests of the pure packages do not need the dashboard, and do not wait for its build.
 PURE := tests/state% tests/raft% tests/replica% tests/wire%
-# Whoever names a folder or a file also gets its medium tests.
+# If ARGS names a folder or a file, its medium tests run too.
 TEST_MARK = $(or $(MARK),not slow$(if $(filter tests/%,$(ARGS)),, and not medium))
 .PHONY: test
 test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Run the quick tests: ARGS=tests/sdk MARK="not slow" JOBS=1
 	@$(BIN)/python -m pytest -m "$(TEST_MARK)" --forked --ignore=tests/shape -n $(if $(JOBS),$(JOBS),$$(($$(getconf _NPROCESSORS_ONLN) + 1))) --maxprocesses=4 --dist loadfile --no-loadscope-reorder $(ARGS)
+
+# The dashboard and the TypeScript client are checked in parallel with Python, which takes longer.
+.PHONY: check
+check: $(DEV_STAMP) ## Check lint, formatting, types, import rules and project structure
+	@$(MAKE) --no-print-directory -j2 check-dashboard check-python check-editors
+
+.PHONY: check-dashboard
+check-dashboard: $(RUN_STAMP)
+	@$(QUIETLY) "dashboard and TypeScript client" sh tools/dashboard.sh check
+
+# For a module with a stub, mypy checks only the stub, unless the module is named.
+# import-linter runs without its cache, which gives stale results when two configurations share it.
+.PHONY: check-python
+check-python: $(DEV_STAMP)
+	@$(QUIETLY) lint $(BIN)/ruff check
+	@$(QUIETLY) formatting $(BIN)/ruff format --check
+	@$(QUIETLY) types $(BIN)/mypy
+	@$(QUIETLY) "types of the synchronous client" $(BIN)/mypy sdk/coordinator_sdk/sync.py
+	@$(QUIETLY) "layers of the server" $(BIN)/lint-imports --no-cache
+	@$(QUIETLY) "import cycles" $(BIN)/lint-imports --no-cache --config tools/cycles.toml
+	@$(QUIETLY) "layers of the SDK" $(BIN)/lint-imports --no-cache --config tools/sdk_layers.toml
+	@$(QUIETLY) "project structure" $(BIN)/python -m pytest -q tests/shape -m "not slow"
+
+# The SDK's types as editors see them.
+.PHONY: check-editors
+check-editors: $(DEV_STAMP)
+	@$(QUIETLY) "types in editors" $(BIN)/python -m tools.check_editors
+
+.PHONY: fix
+fix: $(DEV_STAMP) ## Apply automatic lint and format fixes, and regenerate derived files
+	@$(BIN)/ruff check --fix --exit-zero
+	@$(BIN)/ruff format
+	@$(BIN)/python -m tools.errors_page --write
+	@$(BIN)/python -m tools.operations_page
+	@$(BIN)/python -m tools.sdk_page
+	@$(BIN)/python -m tools.metrics_page
+	@$(BIN)/python -m tools.settings_page
+	@$(BIN)/python -m tools.grafana_dashboards
+	@$(BIN)/python -m tools.sync_types
+	@$(BIN)/python -m tools.typescript_types
+	@$(BIN)/python -m tools.without_await
+
+##@ More tests
 
 # tests/README.md explains the markers that MARK selects.
 .PHONY: test-full
@@ -117,51 +160,6 @@ compat-applications: ## Install applications that use etcd (1.9 GB) or Consul, f
 compat-upstream: $(DEV_STAMP) ## Run the test suite from a checkout of aetcd or python-etcd3: DIR= ARGS=
 	@$(BIN)/python -m tests.compat.upstream $(DIR) $(ARGS)
 
-# The dashboard and the TypeScript client are checked in parallel with Python, which takes longer.
-.PHONY: check
-check: $(DEV_STAMP) ## Check lint, formatting, types, import rules and project structure
-	@$(MAKE) --no-print-directory -j2 check-dashboard check-python check-editors
-
-.PHONY: check-dashboard
-check-dashboard: $(RUN_STAMP)
-	@sh tools/dashboard.sh check
-
-# For a module with a stub, mypy checks only the stub, unless the module is named.
-# import-linter runs without its cache, which gives stale results when two configurations share it.
-.PHONY: check-python
-check-python: $(DEV_STAMP)
-	@$(BIN)/ruff check
-	@$(BIN)/ruff format --check
-	@$(BIN)/mypy
-	@$(BIN)/mypy sdk/coordinator_sdk/sync.py
-	@$(BIN)/lint-imports --no-cache
-	@$(BIN)/lint-imports --no-cache --config tools/cycles.toml
-	@$(BIN)/lint-imports --no-cache --config tools/sdk_layers.toml
-	@$(BIN)/python -m pytest -q tests/shape -m "not slow"
-
-# The SDK's types as editors see them.
-.PHONY: check-editors
-check-editors: $(DEV_STAMP)
-	@$(BIN)/python -m tools.check_editors
-
-.PHONY: fix
-fix: $(DEV_STAMP) ## Apply automatic lint and format fixes, and regenerate derived files
-	@$(BIN)/ruff check --fix --exit-zero
-	@$(BIN)/ruff format
-	@$(BIN)/python -m tools.errors_page --write
-	@$(BIN)/python -m tools.operations_page
-	@$(BIN)/python -m tools.sdk_page
-	@$(BIN)/python -m tools.metrics_page
-	@$(BIN)/python -m tools.settings_page
-	@$(BIN)/python -m tools.grafana_dashboards
-	@$(BIN)/python -m tools.sync_types
-	@$(BIN)/python -m tools.typescript_types
-	@$(BIN)/python -m tools.without_await
-
-.PHONY: new-domain
-new-domain: $(DEV_STAMP) ## Generate a working, tested domain: NAME=barriers ABOUT="where parties meet"
-	@$(BIN)/python -m tools.new_domain "$(NAME)" "$(ABOUT)"
-
 .PHONY: ci
 ci: ## Run the CI checks
 	@exec .ci/run
@@ -170,7 +168,7 @@ ci: ## Run the CI checks
 test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator mutations fuzzing drills recipes programs agent kubernetes-login image install leaks variants coverage"
 	@exec .ci/nightly $(PARTS)
 
-# ---------------------------------------------------------------- measuring and hunting
+##@ Benchmarks, drills, fuzzing and simulation
 
 .PHONY: bench
 bench: $(DEV_STAMP) ## Run benchmarks: NAME=toolbox ARGS= CHECK=1 (exit 1 below a floor)
@@ -220,7 +218,11 @@ mutants: $(DEV_STAMP) ## Check that the simulator detects each mutation: SEEDS=1
 raft-referee: $(DEV_STAMP) ## Compare the Raft core with recorded transcripts: DIR=
 	@$(BIN)/python -m tests.raft.referee $(DIR)
 
-# ---------------------------------------------------------------- maintaining it
+##@ Maintenance
+
+.PHONY: new-domain
+new-domain: $(DEV_STAMP) ## Generate a working, tested domain: NAME=barriers ABOUT="where parties meet"
+	@$(BIN)/python -m tools.new_domain "$(NAME)" "$(ABOUT)"
 
 .PHONY: dist
 dist: $(DEV_STAMP) dashboard docs ## Build both wheels and source archives into dist/

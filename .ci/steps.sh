@@ -1,10 +1,10 @@
-# What .ci/run and .ci/nightly share. Sourced from the root of the checkout.
+# .ci/run and .ci/nightly source these settings and functions from the root of the checkout.
 
 export PYTHONUNBUFFERED=1
 # Here a missing browser, or a dashboard that can't be built, is a failure.
 export COORDINATOR_REQUIRE_BROWSER=1
 
-# Recorded data from outside the repository, if a folder of it lies beside the checkout.
+# Use the conformance data if it is beside the checkout. CONTRIBUTING.md describes it.
 if [ -z "${CONFORMANCE_DIR:-}" ] && [ -d ../shared/conformance ]; then
     CONFORMANCE_DIR=$(cd ../shared/conformance && pwd)
     export CONFORMANCE_DIR
@@ -20,7 +20,7 @@ heading() {
 }
 
 # tested PART TARGET ARGS [VARIABLE=VALUE...]: runs a make target of tests, and keeps its report.
-# What fails is run once more, alone; the summary names it, and limits how many may need that.
+# Failed tests run once more, alone. The summary lists them, and limits their number.
 # It also fails the run for every collected test that has no result.
 tested() {
     local part=$1 target=$2 arguments=$3

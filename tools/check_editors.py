@@ -24,7 +24,7 @@ def pyright(*arguments: str, **options: Any) -> subprocess.CompletedProcess[str]
 
 
 def main() -> int:
-    """Run both checks; ambiguous types are reported but accepted."""
+    """Run both checks; ambiguous types are accepted."""
     if pyright("--project", PROGRAM).returncode:
         return 1
     verify = ("--ignoreexternal", "--outputjson", "--verifytypes", "coordinator_sdk")
@@ -34,14 +34,11 @@ def main() -> int:
         for symbol in report["symbols"]
         if not symbol["isTypeKnown"] and not symbol["isTypeAmbiguous"]
     ]
-    for symbol in report["symbols"]:
-        for diagnostic in symbol["diagnostics"]:
-            if "missing type annotation" in diagnostic["message"]:
-                print(f"{symbol['name']}: {diagnostic['message']}")
-    for name in unknown:
-        print(f"{name}: the type is not known" + " (as accepted)" * (name in WITHOUT_TYPES))
+    unexpected = [name for name in unknown if name not in WITHOUT_TYPES]
+    for name in unexpected:
+        print(f"{name}: the type is not known")
     print(f"types known: {100 * report['completenessScore']:.1f} %")
-    return int(not set(unknown) <= WITHOUT_TYPES or not report["symbols"])
+    return int(bool(unexpected) or not report["symbols"])
 
 
 if __name__ == "__main__":
