@@ -30,7 +30,7 @@ class Listing(ClientPart, Generic[InfoT]):
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> list[InfoT]:
-        """List what currently exists: held locks, elections with a leader, services, and so on.
+        """List those that are in use, in the order of their names.
 
         Args:
             prefix: Only names with this prefix.
