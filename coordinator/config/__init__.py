@@ -290,7 +290,7 @@ class Config:
     )
     cipher_suites: Names = _flag((), "TLS 1.2 cipher suites, using Go's names.", _BOTH, names)
     self_signed_cert_validity: int = _flag(
-        1, "Validity of --auto-tls certificates, from 1 to 100 years.", _BOTH, count
+        10, "Validity of --auto-tls certificates, from 1 to 100 years.", _BOTH, count
     )
     initial_cluster: str = _flag(
         "", "Initial members: name=url,... Repeat a name to give it several URLs.", _CLUSTER

@@ -18,6 +18,9 @@ from tests.releases.sdk_names import Graph, undeclared, vanished
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
+CHANGED_DEFAULTS = {"self-signed-cert-validity": "10"}
+"""The new defaults that differ from the last release on purpose, as the changelog announces."""
+
 SURFACE = str(Path(__file__).with_name("surface.py"))
 SDK_NAMES = str(Path(__file__).with_name("sdk_names.py"))
 FIELDS = """
@@ -65,6 +68,7 @@ def test_sdk_calls_flags_and_errors_stay_compatible(tmp_path: Path) -> None:
     runs = [release.run(SURFACE), run(SURFACE)]
     assert [one.stderr for one in runs if one.returncode] == []
     before, after = (json.loads(reworded(one.stdout)) for one in runs)
+    before["settings"][0].update(CHANGED_DEFAULTS)
     assert len(before) > 1000
     assert before.keys() - after.keys() == set()
     changed = [

@@ -86,6 +86,13 @@ def test_a_generated_certificate_is_reused(
     assert file.read_bytes() not in (first, second, old.certificate_pem)
 
 
+def test_a_generated_certificate_is_not_replaced_for_years(tmp_path: Path) -> None:
+    """By default, the last third of a certificate's validity begins after more than six years."""
+    client_credentials(settings(tmp_path))
+    made = x509.load_pem_x509_certificate((tmp_path / "data/tls/client/cert.pem").read_bytes())
+    assert (made.not_valid_after_utc - made.not_valid_before_utc).days * 2 / 3 > 6 * 365
+
+
 def test_configured_files_take_precedence_over_auto_tls(tmp_path: Path) -> None:
     """Configured files are used even if self-signed certificates were requested."""
     authority = Authority(tmp_path)
