@@ -41,14 +41,16 @@ class SteadyClock:
     """Follows the cluster's clock, but accepts a forward jump only once it has lasted a while.
 
     A wall clock that is briefly wrong would make all history look old, and compaction can't be
-    undone.
+    undone. Between entries, when the cluster's clock stands still, this one keeps running.
 
     Args:
         clock_ms: The last known value of the cluster's clock.
     """
 
     def __init__(self, clock_ms: int) -> None:
-        self._begin_ms = clock_ms
+        self._clock_ms = clock_ms
+        self._offset_ms = 0
+        """The offset of `_clock_ms` from the monotonic clock, when that value was first seen."""
         self._offsets: deque[tuple[int, int]] = deque()
         """Sliding-window minimum of the cluster clock's offset from the monotonic clock, as (time,
         offset) pairs in which both values increase."""
@@ -63,14 +65,16 @@ class SteadyClock:
         """
         offsets = self._offsets
         if not offsets:
-            offsets.append((now_ms, self._begin_ms - now_ms))
+            self._offset_ms = self._clock_ms - now_ms
+            offsets.append((now_ms, self._offset_ms))
         elif now_ms < self._now_ms + SAMPLE_MS:
             return
         self._now_ms = now_ms
-        offset_ms = clock_ms - now_ms
-        while offsets and offsets[-1][1] >= offset_ms:
+        if clock_ms != self._clock_ms:
+            self._clock_ms, self._offset_ms = clock_ms, clock_ms - now_ms
+        while offsets and offsets[-1][1] >= self._offset_ms:
             offsets.pop()
-        offsets.append((now_ms, offset_ms))
+        offsets.append((now_ms, self._offset_ms))
         while len(offsets) > 1 and offsets[0][0] < now_ms - STEADY_MS:
             offsets.popleft()
 
@@ -81,7 +85,7 @@ class SteadyClock:
             steady_ms: How long a jump must have lasted to be accepted.
         """
         if not self._offsets:
-            return self._begin_ms
+            return self._clock_ms
         since_ms = self._now_ms - steady_ms
         return self._now_ms + next(offset for at_ms, offset in self._offsets if at_ms >= since_ms)
 
@@ -108,11 +112,14 @@ class Housekeeping:
         )
         return cls(machine, retention, config.quota_backend_bytes)
 
-    def due(self, now_ms: int, *, is_leader: bool = True) -> list[tuple[object, str]]:
+    def due(
+        self, now_ms: int, wall_ms: int = 0, *, is_leader: bool = True
+    ) -> list[tuple[object, str]]:
         """Return the commands to propose now, each with its cause.
 
         Args:
             now_ms: Monotonic time.
+            wall_ms: Unix time. Without it, history ages only up to the last entry.
             is_leader: Whether this member leads. Only the leader proposes, but every member must
                 call this to keep sampling the cluster's clock.
         """
@@ -124,19 +131,20 @@ class Housekeeping:
         commands: list[tuple[object, str]] = []
         if self._machine.quota_bytes != self._quota_bytes:
             commands.append((QuotaSet(self._quota_bytes), "configuration"))
-        target = self.target()
+        target = self.target(wall_ms)
         if target > self._machine.keyspace.compact_revision:
             commands.append((Compact(target), "automatic"))
         return commands
 
-    def target(self) -> int:
+    def target(self, wall_ms: int = 0) -> int:
         """Return the revision to compact to; 0 if no compaction is needed."""
         machine, keep = self._machine, self._retention
         keyspace = machine.keyspace
         targets = [0]
         if keep.age_ms:
-            now_ms = self._steady.time_ms(min(keep.age_ms, STEADY_MS))
-            targets.append(keyspace.times.revision_at(min(machine.clock_ms, now_ms) - keep.age_ms))
+            steady_ms = self._steady.time_ms(min(keep.age_ms, STEADY_MS))
+            now_ms = min(machine.clock_at(wall_ms), steady_ms)
+            targets.append(keyspace.times.revision_at(now_ms - keep.age_ms))
         if keep.revisions:
             targets.append(keyspace.log.count_back(keep.revisions))
         if 0 < keep.history_bytes < keyspace.history_bytes or machine.is_at_quota:

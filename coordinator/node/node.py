@@ -701,7 +701,8 @@ class Node:
 
     def _keep_house(self) -> None:
         replica = self.replica
-        for body, cause in self._housekeeping.due(replica.now_ms, is_leader=replica.is_leader):
+        due = self._housekeeping.due(replica.now_ms, replica.wall_ms, is_leader=replica.is_leader)
+        for body, cause in due:
             replica.propose_internal(body, cause)
 
 

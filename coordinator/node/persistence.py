@@ -56,8 +56,8 @@ SAVE_SECONDS: Final = 0.5
 REVISIONS_ROWS: Final = 2_000
 TIMES_EVERY_MS: Final = 60_000
 """How often the (time, revision) samples, which map ages to revisions, are saved."""
-TIMES_MAX: Final = 600
-"""Number of saved samples, evenly chosen from the larger set in memory."""
+TIMES_MAX: Final = 4000
+"""Number of saved samples. The default hour of history fits; a longer one is thinned."""
 
 _log = logging.getLogger("coordinator.node")
 

@@ -10,6 +10,7 @@ from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk import NoSpace
 from coordinator_sdk.protocol.kv import Compact, Put
+from tests.replica.durations import HOUR_MS, YEAR_MS
 from tests.support.formats import new_machine
 from tests.support.member import running
 
@@ -125,3 +126,26 @@ async def test_the_configured_quota_applies_to_the_first_writes(tmp_path: Path) 
             await member.node.execute(Put(b"second", b"value"))
     async with running(tmp_path, quota_backend_bytes=2 << 20, **timing) as member:
         await member.node.execute(Put(b"second", b"value"))
+
+
+@pytest.mark.medium
+def test_history_of_several_days_is_compacted_by_age():
+    """With a write every second, the times of revisions are known for the whole retention."""
+    machine, seconds = machine_with(0), 72 * 3600
+    for second in range(1, seconds + 1):
+        machine.keyspace.times.record(second * 1000, second)
+    machine.keyspace.raise_revision(seconds)
+    machine.clock_ms = seconds * 1000
+    target = Housekeeping(machine, HistoryRetention(48 * HOUR_MS), QUOTA).target()
+    assert 24 * 3600 - 60 < target <= 24 * 3600
+
+
+def test_history_ages_while_nobody_writes():
+    """Between entries, history ages by the monotonic or the wall clock, whichever is slower."""
+    machine = machine_with(10)
+    keeping = Housekeeping(machine, HistoryRetention(HOUR_MS), QUOTA)
+    assert keeping.due(0, machine.clock_ms) == []
+    assert keeping.due(HOUR_MS // 2, machine.clock_ms + YEAR_MS) == []
+    assert keeping.due(2 * HOUR_MS, machine.clock_ms + HOUR_MS // 2) == []
+    due_later = keeping.due(3 * HOUR_MS, machine.clock_ms + 3 * HOUR_MS)
+    assert due_later == [(Compact(machine.keyspace.revision), "automatic")]

@@ -8,7 +8,7 @@ revisions.
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -151,7 +151,7 @@ class RevisionLog:
 
 
 class TimeIndex:
-    """Maps the cluster's clock to revisions: one sample a second, the oldest dropped first."""
+    """Maps the cluster's clock to revisions: one sample a second, fewer for the distant past."""
 
     __slots__ = ("_clocks", "_next_ms", "_revisions", "_samples_max")
 
@@ -169,10 +169,9 @@ class TimeIndex:
         if clock_ms < self._next_ms or clock_ms <= 0:
             return
         if len(self._clocks) >= self._samples_max:
-            # Trim in batches, because deleting from the front moves the whole array.
-            surplus = self._samples_max // 8 + 1
-            del self._clocks[:surplus]
-            del self._revisions[:surplus]
+            kept = self.thinned(self._samples_max // 4)
+            self._clocks = array("q", [sample[0] for sample in kept])
+            self._revisions = array("q", [sample[1] for sample in kept])
         self._clocks.append(clock_ms)
         self._revisions.append(revision)
         self._next_ms = clock_ms + TIME_SAMPLE_MS
@@ -195,7 +194,7 @@ class TimeIndex:
         return self._revisions[position] if position < len(self._revisions) else 0
 
     def clock_of(self, revision: int) -> int:
-        """When ``revision`` happened, at most a second too early; 0 if unknown."""
+        """When ``revision`` happened, too early by at most one sample; 0 if unknown."""
         position = bisect_right(self._revisions, revision)
         return self._clocks[position - 1] if position else 0
 
@@ -207,9 +206,34 @@ class TimeIndex:
             del self._revisions[:surplus]
 
     def thinned(self, count_max: int) -> list[tuple[int, int]]:
-        """At most ``count_max`` of the `samples`, evenly spaced and including the newest."""
-        step = max(1, -(-len(self) // count_max))
-        return self.samples()[::-1][::step][::-1]
+        """At most ``count_max`` of the `samples`, including the newest and the oldest.
+
+        The gaps that this opens are at most a fixed fraction of their age. So recent times stay
+        precise, and thinning the result again, as after each restart, does not add up the errors.
+        """
+        if len(self) <= count_max:
+            return self.samples()
+        divisor = count_max // 4
+        while divisor and len(kept := self._spaced(divisor, count_max)) > count_max:
+            divisor //= 2
+        if not divisor:  # Too few to span the history at any precision.
+            kept = [len(self) - 1, 0][:count_max]
+        return [(self._clocks[each], self._revisions[each]) for each in reversed(kept)]
+
+    def _spaced(self, divisor: int, count_max: int) -> list[int]:
+        """Return positions, newest first, that skip no more time than their age over ``divisor``.
+
+        Stops as soon as there are more than ``count_max``.
+        """
+        clocks = self._clocks
+        position = len(clocks) - 1
+        newest_ms, kept = clocks[position], [position]
+        while position and len(kept) <= count_max:
+            clock_ms = clocks[position]
+            gap_ms = (newest_ms - clock_ms) // divisor
+            position = bisect_left(clocks, clock_ms - gap_ms, 0, position - 1)
+            kept.append(position)
+        return kept
 
     def samples(self) -> list[tuple[int, int]]:
         """Every sample as (clock_ms, revision), oldest first."""

@@ -88,19 +88,38 @@ def test_the_time_index_keeps_one_sample_per_second() -> None:
 
 
 def test_the_time_index_is_bounded() -> None:
-    """The oldest samples are dropped when there are too many, and when compaction makes them
+    """Samples are thinned when there are too many, and dropped when compaction makes them
     useless."""
     index = TimeIndex(samples_max=16)
     for number in range(1, 101):
         index.record(number * 1000, number)
     assert len(index) <= 16
-    assert index.revision_at(100_000) == 100
+    assert (index.revision_at(1000), index.revision_at(100_000)) == (1, 100)
     index.forget_below(98)
     assert index.samples() == [(98_000, 98), (99_000, 99), (100_000, 100)]
     index.forget_below(98)
     index.forget_below(1000)
     assert index.samples() == [(100_000, 100)]
     TimeIndex().forget_below(5)
+
+
+def test_thinning_again_and_again_keeps_old_times_precise() -> None:
+    """Through many restarts, bursts and pauses, a time maps to a revision that is never later, and
+    earlier by only a small part of its age."""
+    index, clocks = TimeIndex(), [0]
+    for week in range(1, 21):
+        for second in range(1000):
+            clocks.append(week * 604_800_000 + second * (1000 if week % 2 else 500_000))
+            index.record(clocks[-1], len(clocks) - 1)
+        saved, index = index.thinned(1000), TimeIndex()
+        for sample in saved:
+            index.record(*sample)
+    for revision in range(1, len(clocks), 7):
+        error_ms = (clocks[-1] - clocks[revision]) // 50
+        found = index.revision_at(clocks[revision])
+        assert 0 < found <= revision
+        assert clocks[revision] - clocks[found] <= error_ms
+        assert clocks[revision] - index.clock_of(revision) <= error_ms
 
 
 def test_compaction_trims_the_time_index() -> None:
