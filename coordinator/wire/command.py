@@ -88,6 +88,16 @@ class TimerFire(Struct, array_like=True, tag="timers.fire"):
     generation: int
 
 
+class TimersAdvance(Struct, array_like=True, tag="timers.advance"):
+    """Advance the count of elapsed time for timers; ignored unless it stands at ``from_ms``.
+
+    The proposer has measured the difference on its monotonic clock, since it saw that count.
+    """
+
+    from_ms: int
+    to_ms: int
+
+
 class Sweep(Struct, array_like=True, tag="kv.sweep"):
     """Drop superseded versions below the compact revision."""
 

@@ -59,6 +59,7 @@ QUOTA_BY_EFFECT = 7  # At the quota, some consuming commands pass if they add no
 ROOM_BESIDE_MESSAGES = 8  # Other writes may exceed a quota that messages have filled.
 SETTINGS_AT_QUOTA = 8  # No quota refuses a change of retention.
 ROOM_BESIDE_GROUPS = 9  # The progress of consumer groups counts as messages at the quota.
+TIMER_PROGRESS = 9  # The log counts elapsed time, so that long timers outlast their leaders.
 
 # Retries.
 ANONYMOUS_RETRIES = 2  # A retry without a user gets "outcome unknown", not a refusal.
@@ -115,5 +116,5 @@ LIMIT_TRY_ONCE = 6  # ``try_once`` has an effect.
 LIMIT_REFILL_FROM_TRY = 7  # The units of a try are refilled from its time, not from its report.
 
 # Shared logs.
-TIMER_START_TIMES = 7  # A timer records when it began, so that it outlasts the replicas.
+TIMER_START_TIMES = 7  # Until `TIMER_PROGRESS`, a timer records the time of day when it began.
 STATUS_ANNOUNCED = 7  # A replica that knows this format announces changes of its status.

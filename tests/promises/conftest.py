@@ -15,6 +15,7 @@ SLOW_ON_THREE = {
     "test_a_planned_time_has_one_run",
     "test_anonymous_requests_are_rejected",
     "test_disk_space_is_reclaimed",
+    "test_retention_continues_under_new_leaders_with_wrong_clocks",
 }
 
 

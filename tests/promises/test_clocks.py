@@ -6,9 +6,13 @@ import random
 
 import pytest
 
+from coordinator.api.reading import NowView
+from coordinator.domains.latches import model as latches
 from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
+from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.state.machine.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put
+from coordinator_sdk.protocol.latches import LatchArrive
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.tickets import EXPIRED, QUEUED
 from tests.promises.members import AnyMembers, simulated
@@ -42,6 +46,26 @@ def test_wall_clock_jumps_expire_nothing(member: AnyMembers):
         elif age_ms > 8000:
             assert (state, is_there) == (EXPIRED, False)
     assert checked == {QUEUED, EXPIRED}
+
+
+@pytest.mark.guarantee("wall-clock-independence")
+@pytest.mark.guarantee("retention-across-restarts")
+def test_retention_continues_under_new_leaders_with_wrong_clocks(member: AnyMembers):
+    """Whether the clocks of successive leaders are far ahead, far behind or stepping, a latch
+    expires after its time and not before, and a longer session survives."""
+    kept_ms, began_ms = 3 * GRACE_MS, member.now_ms
+    member.open_session(5, 2 * GRACE_MS)
+    member.execute(LatchArrive("default", "l", "me", 2, expire_after_ms=kept_ms))
+    for wrong_ms in (YEAR_MS, -3 * YEAR_MS, 9 * YEAR_MS, YEAR_MS):
+        member.restart()
+        for step_ms in (wrong_ms, HOUR_MS):
+            member.shift_clock(step_ms)
+            member.execute(Put(b"k", b"v"))
+            member.advance(GRACE_MS // 2 + 1000)
+            latch = latches.find(NowView(member.machine.keyspace), "default", "l")
+            assert latch.count or member.now_ms >= began_ms + kept_ms
+        assert member.machine.keyspace.leases.get(5) is not None
+    assert not latch.count
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -291,6 +291,7 @@ def state_of(machine: Machine) -> dict[str, Any]:
             for lease in keyspace.leases.by_id.values()
         },
         "timers": machine.timers.records,
+        "elapsed": machine.timers.elapsed_ms,
         "requests": [
             (client, msgspec.msgpack.encode(row_of(known)))
             for client, known in table._clients.items()

@@ -3,6 +3,11 @@
 Durations are replicated, deadlines are not. A new leader gives every lease its full TTL and every
 timer its full duration again, so nothing ends early because leadership moved.
 
+A timer that lasts longer than its leaders would then never fire. So while there are long timers,
+the leader reports the time that it has measured to the log, every `GRACE_MS`. Once a new leader has
+led for that long, it deducts the reported time from each timer. No wall clock is involved, and time
+that nobody has reported, such as an outage, makes a timer late but never early.
+
 Nor does anything end because the leader was stalled. A process that was stopped, or busy for long,
 has unread renewals in its sockets, and clients may have given up their connections. So stalled time
 does not count, and pending input is read before anything ends. The first `CHECK_MS` of every pause
@@ -20,7 +25,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from coordinator.state.machine.entry import granted_at
 from coordinator.state.machine.skipping import SkipList
 from coordinator.state.machine.timers import DeadlineClock, TimerRecord
-from coordinator.wire.command import LeaseContinue, LeaseExpire, Sweep, TimerFire
+from coordinator.wire import features
+from coordinator.wire.command import LeaseContinue, LeaseExpire, Sweep, TimerFire, TimersAdvance
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -46,6 +52,9 @@ LATE_MS: Final = 50
 DEFERRED_TICKS_MAX: Final = 5
 """Most consecutive ticks in which expiry is put off after a stall, to read pending renewals
 first."""
+GRACE_MS: Final = 60_000
+"""After a leader change or an outage, leases and timers have at least this long, or their full
+duration. Longer timers keep their progress, which is recorded at this interval."""
 
 
 class ProposeInternal(Protocol):
@@ -76,6 +85,12 @@ class LeaderClock:
         """Whether that batch is still to be applied."""
         self._proposed_ms = -BUSY_MS
         self._failed_hooks = SkipList()
+        self._counted_ms = 0
+        """The time from which the next `TimersAdvance` measures."""
+        self._count_due_ms = 0
+        """When to propose it."""
+        self._resume_ms: int | None = None
+        """When to deduct the progress that timers made under earlier leaders; None once done."""
 
     def for_machine(self, machine: Machine) -> LeaderClock:
         """Return a new clock of the same kind for another machine."""
@@ -111,7 +126,8 @@ class LeaderClock:
         """Start the clock: give every lease and timer its full time from now on."""
         self.stop_leading()
         self.is_running = True
-        self._reported_ms = self._now_ms = now_ms
+        self._reported_ms = self._now_ms = self._counted_ms = now_ms
+        self._resume_ms = self._count_due_ms = now_ms + GRACE_MS
         self._stalled_ms = 0
         for lease in self.machine.keyspace.leases.by_id.values():
             self._leases.set(lease.id, now_ms + lease.ttl_ms)
@@ -137,6 +153,11 @@ class LeaderClock:
     def stopped(self, key: bytes, record: TimerRecord) -> None:
         """Forget the deadline of a timer that an entry has cancelled or run."""
         self._timers.discard((key, record.generation))
+
+    def advanced(self) -> None:
+        """Measure anew, now that an entry has counted the time so far."""
+        self._counted_ms = self._now_ms
+        self._count_due_ms = self._now_ms + GRACE_MS
 
     def granted(self, lease: int, ttl_ms: int) -> None:
         """Set the deadline of a lease that an entry has granted."""
@@ -175,6 +196,9 @@ class LeaderClock:
         self._must_read_input = False
         self._reads = 0
         now_ms -= self._stalled_ms
+        if self._resume_ms is not None and now_ms >= self._resume_ms:
+            self._resume_ms = None
+            self._resume_timers()
         if self._is_batch_in_flight and now_ms < self._proposed_ms + RETRY_MS:
             return
         due = [*self._due_leases(now_ms, term), *self._due_timers(now_ms), *self._upkeep()]
@@ -188,9 +212,35 @@ class LeaderClock:
             propose(body, cause, self._record_outcome if type(body) is LeaseContinue else None)
         propose(last, last_cause, partial(self._decided, self._batch))
 
+    @property
+    def _elapsed_ms(self) -> int:
+        """The replicated count of elapsed time, plus what this member has measured since."""
+        return self.machine.timers.elapsed_ms + self._now_ms - self._counted_ms
+
+    def _resume_timers(self) -> None:
+        """Bring each timer's deadline forward to what the count of elapsed time leaves of it."""
+        elapsed_ms = self._elapsed_ms
+        for key, record in self.machine.timers.records.items():
+            name = key, record.generation
+            deadline_ms = self._timers.get(name)
+            if record.counted_from_ms and deadline_ms is not None:
+                left_ms = record.counted_from_ms + record.duration_ms - elapsed_ms
+                self._timers.set(name, min(deadline_ms, self._now_ms + left_ms))
+
+    def _needs_count(self) -> bool:
+        """Return whether any timer can use a count of elapsed time."""
+        if self.machine.format < features.TIMER_PROGRESS:
+            return False
+        return any(each.duration_ms > GRACE_MS for each in self.machine.timers.records.values())
+
     def _upkeep(self) -> list[tuple[Any, str]]:
-        """Return the next commands that continue deferred lease hooks and compaction."""
+        """Return the next commands that count time, and continue lease hooks and compaction."""
         upkeep: list[tuple[Any, str]] = []
+        if self._now_ms >= self._count_due_ms:
+            self._count_due_ms = self._now_ms + GRACE_MS
+            if self._needs_count():
+                advance = TimersAdvance(self.machine.timers.elapsed_ms, self._elapsed_ms)
+                upkeep.append((advance, "timer"))
         if hooks := self.machine.hooks:
             skip = self._failed_hooks.keys(self._now_ms)
             if not set(skip).issuperset(record.key for record in hooks):

@@ -30,6 +30,7 @@ from coordinator.wire.command import (
     Sweep,
     TimelineBegin,
     TimerFire,
+    TimersAdvance,
 )
 from coordinator.wire.etcd_texts import MEMBER_NOT_FOUND, NO_SPACE
 from coordinator_sdk.errors import NoSpace, NotFound
@@ -147,6 +148,14 @@ def apply_timer_fire(txn: EntryTxn, command: TimerFire) -> None:
     record = txn.machine.timers.records.get(command.key)
     if record is not None and record.generation == command.generation:
         txn.machine.fire_timer(txn, command.key, record)
+
+
+def apply_timers_advance(txn: EntryTxn, command: TimersAdvance) -> None:
+    """Count elapsed time, unless another entry has counted some of it already."""
+    machine = txn.machine
+    if machine.timers.elapsed_ms == command.from_ms < command.to_ms:
+        machine.timers.advance(command.to_ms)
+        machine.hash_effect(command.to_ms)
 
 
 # A registration's result carries a boolean as text in ``agent``. It is stored, so the texts stay.
@@ -270,6 +279,7 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
     LeaseExpire: apply_lease_expire,
     LeaseContinue: apply_lease_continue,
     TimerFire: apply_timer_fire,
+    TimersAdvance: apply_timers_advance,
     ClientRegister: apply_client_register,
     ClientsSeen: apply_clients_seen,
     Sweep: apply_sweep,

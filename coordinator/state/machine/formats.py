@@ -22,6 +22,7 @@ from coordinator.wire.command import (
     LogoutsExpire,
     ReplicasChange,
     TimelineBegin,
+    TimersAdvance,
     TokenRevoke,
 )
 from coordinator_sdk.errors import UpgradeNeeded
@@ -47,6 +48,7 @@ CORE: Final[dict[Since, int]] = {
     RoleRuleDelete: 6,
     QuotaPut: 6,
     QuotaRemove: 6,
+    TimersAdvance: 9,
 }
 """The format that each command of the core needs.
 

@@ -261,6 +261,7 @@ class Machine:
             "applied_term": self.term,
             "clock_ms": self.clock_ms,
             "leap": self.clock_jump.facts(),
+            "elapsed_ms": self.timers.elapsed_ms,
             "chain": self.chain,
             "differs_from": self.differs_from,
             "quota_bytes": self.quota_bytes,
@@ -288,6 +289,7 @@ class Machine:
         self.term = meta["applied_term"]
         self.clock_ms = meta["clock_ms"]
         self.clock_jump = ClockJump(*meta.get("leap", ()))
+        self.timers.elapsed_ms = meta.get("elapsed_ms", 0)
         self.hash_chain.restart(meta["chain"])
         self.differs_from = meta.get("differs_from", 0)
         self.quota_bytes = meta["quota_bytes"]
@@ -648,9 +650,9 @@ class Machine:
 
     @property
     def timer_start_ms(self) -> int:
-        """The start time that a new timer records; 0 for none."""
-        is_recorded = self.has_shared_log and self.format >= features.TIMER_START_TIMES
-        return self.clock_ms if is_recorded else 0
+        """The start time that a new timer records for releases 0.7 and 0.8; 0 for none."""
+        is_recorded = features.TIMER_START_TIMES <= self.format < features.TIMER_PROGRESS
+        return self.clock_ms if is_recorded and self.has_shared_log else 0
 
     def fire_timer(self, txn: EntryTxn, key: bytes, record: TimerRecord) -> None:
         """Run a timer that is due."""

@@ -3,6 +3,9 @@
 The replicated state has no clock: a timer is a record with a duration, a lease one with a TTL. Only
 the leader measures time, on its own monotonic clock, from its election or from a later start of the
 timer. It proposes an entry for whatever is due.
+
+The leader also reports the time that it has measured, and the state adds it up. From that count, a
+later leader learns how long a timer has run at least, without trusting any wall clock.
 """
 
 from __future__ import annotations
@@ -12,6 +15,8 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 from msgspec import Struct
+
+from coordinator.wire.records import record_encoder
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -27,13 +32,17 @@ class TimerRecord(Struct, array_like=True, gc=False):
 
     Attributes:
         generation: The index of the entry that started it.
-        started_ms: On a shared log, the cluster's clock at that entry or later. 0 if unknown.
+        started_ms: The cluster's clock at that entry or later; 0 if unknown. Only releases 0.7 and
+            0.8 read it, on a shared log.
+        counted_from_ms: `TimerTable.elapsed_ms` after its first advance since that entry; 0 until
+            then. That advance does not count, because part of it passed before the timer began.
     """
 
     domain: str
     generation: int
     duration_ms: int
     started_ms: int = 0
+    counted_from_ms: int = 0
 
     def hashed(self) -> tuple[str, int, int]:
         """Return the fields that the hash chain includes, which are the same in every format."""
@@ -49,6 +58,9 @@ class TimerListener(Protocol):
     def stopped(self, key: bytes, record: TimerRecord) -> None:
         """Record that an entry has cancelled or run a timer."""
 
+    def advanced(self) -> None:
+        """Record that an entry has advanced the count of elapsed time."""
+
 
 class LeaseListener(Protocol):
     """Is notified of the leases that entries grant and end; the leader measures their TTLs."""
@@ -60,7 +72,7 @@ class LeaseListener(Protocol):
         """Record that an entry has ended a lease."""
 
 
-_encode = msgspec.msgpack.Encoder().encode
+_encode = record_encoder(TimerRecord, 4)
 _decode = msgspec.msgpack.Decoder(TimerRecord).decode
 
 
@@ -69,12 +81,14 @@ class TimerTable:
 
     Attributes:
         records: By key.
+        elapsed_ms: The time that leaders have reported in total. It never runs ahead of real time.
         changed: Keys that changed since the last `dump_changes`.
         listener: Notified of the timers that an entry started and stopped, when the entry commits.
     """
 
     def __init__(self) -> None:
         self.records: dict[bytes, TimerRecord] = {}
+        self.elapsed_ms = 0
         self.changed: dict[bytes, None] = {}
         self.listener: TimerListener | None = None
 
@@ -87,6 +101,16 @@ class TimerTable:
         """Cancel a timer, if there is one."""
         if self.records.pop(key, None) is not None:
             self.changed[key] = None
+
+    def advance(self, elapsed_ms: int) -> None:
+        """Raise the count of elapsed time; the timers that are new count from here on."""
+        self.elapsed_ms = elapsed_ms
+        for key, record in self.records.items():
+            if not record.counted_from_ms:
+                record.counted_from_ms = elapsed_ms
+                self.changed[key] = None
+        if self.listener is not None:
+            self.listener.advanced()
 
     def dump_changes(self) -> dict[bytes, bytes | None]:
         """Return what changed since the last call: the encoded record, or None if it is gone."""

@@ -530,6 +530,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     internal.LeaseExpire: MEMBERS_ONLY,
     internal.LeaseContinue: MEMBERS_ONLY,
     internal.TimerFire: MEMBERS_ONLY,
+    internal.TimersAdvance: MEMBERS_ONLY,
     internal.Sweep: MEMBERS_ONLY,
     internal.MemberPublish: MEMBERS_ONLY,
     internal.QuotaSet: MEMBERS_ONLY,

@@ -2,14 +2,15 @@
 
 import pytest
 
-from coordinator.engines.shared.core.clocks import GRACE_MS
+from coordinator.api.reading import NowView
+from coordinator.domains.latches import model as latches
 from coordinator.engines.shared.core.liveness import ALIVE_MS, GONE_MS, HELLO_MS
+from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.wire.command import MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant
-from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
+from coordinator_sdk.protocol.latches import LatchArrive
 from tests.engines.shared_core.replicas import WALL_MS, Cluster, HandReplica
-
-HOUR_MS = 3_600_000
+from tests.replica.durations import HOUR_MS, YEAR_MS
 
 
 def published(count, **options):
@@ -98,15 +99,24 @@ def test_a_short_outage_restarts_only_the_leases_that_it_endangers():
 
 
 @pytest.mark.medium
-@pytest.mark.parametrize("format", [6, 7])
-def test_a_timer_fires_although_no_replica_lives_as_long(format):
-    cluster = published(1, format=format)
-    cluster.replicas[0].execute(TopicPublish("default", "orders", b""))
-    cluster.replicas[0].execute(TopicDelete("default", "orders"))  # Its record is kept for a day.
-    running = []
-    for member in (2, 3, 4, 5):  # They start after 0, 10, 20 and 30 hours.
+@pytest.mark.parametrize("wrong_ms", [0, YEAR_MS, -YEAR_MS])
+def test_a_timer_fires_although_no_replica_lives_as_long(wrong_ms):
+    """Each new replica continues the timer, and its wall clock does not matter."""
+    cluster = published(1)
+    cluster.replicas[0].execute(LatchArrive("default", "l", "me", 2, expire_after_ms=150_000))
+    arrived = []
+    for member in (2, 3, 4, 5):  # The first count begins the timer's progress; each adds a minute.
         new = replace_all(cluster, member)
-        cluster.advance(GRACE_MS + 3000)
-        running.append(any(b"forget" in key for key in new.machine.timers.records))
-        cluster.now_ms += 10 * HOUR_MS
-    assert running == [True, True, True, False]
+        new.wall_ahead_ms = member * wrong_ms
+        cluster.advance(GRACE_MS + 10_000)
+        arrived.append(latches.find(NowView(new.machine.keyspace), "default", "l").count > 0)
+    assert arrived == [True, True, True, False]
+
+
+@pytest.mark.medium
+def test_several_replicas_count_elapsed_time_once():
+    cluster = published(3)
+    cluster.replicas[0].execute(LatchArrive("default", "l", "me", 2, expire_after_ms=HOUR_MS))
+    cluster.advance(GRACE_MS + 10_000)
+    assert GRACE_MS <= cluster.duty_replica.machine.timers.elapsed_ms <= cluster.now_ms
+    assert len(cluster.chains) == 1

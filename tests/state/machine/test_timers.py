@@ -2,9 +2,10 @@
 
 import pytest
 
+from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.timers import STALE_SKIPS_MAX, DeadlineClock
-from coordinator.wire.command import TimerFire
+from coordinator.wire.command import TimerFire, TimersAdvance
 from tests.replica import probe
 from tests.replica.probe import PROBE, Do
 from tests.support.stepped import TICK_MS, SteppedMember, state_of
@@ -83,7 +84,7 @@ def test_firing_twice_counts_once():
 
 
 def test_new_leader_starts_the_full_duration():
-    """After taking office every timer runs its full duration again."""
+    """After taking office every short timer runs its full duration again."""
     member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=2000))
     member.advance(1900)
@@ -94,6 +95,44 @@ def test_new_leader_starts_the_full_duration():
     member.advance(300)
     assert fired(member, "t") == 1
     assert state_of(member.reloaded()) == state_of(member.machine)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("saves", [False, True])
+def test_a_long_timer_keeps_its_progress_across_restarts(saves: bool):
+    """A timer outlasts its leaders, and gains nothing from the time before it began."""
+    member = SteppedMember((PROBE,))
+    member.execute(Do(timers=["earlier"], duration_ms=100 * GRACE_MS))
+    member.advance(2 * GRACE_MS - 1000)
+    member.execute(Do(timers=["t"], duration_ms=4 * GRACE_MS))
+    for _ in range(3):
+        member.advance(GRACE_MS + 2000)
+        member.restart(saves=saves)
+    member.advance(GRACE_MS - 6000)
+    assert fired(member, "t") == 0
+    member.advance(7000)
+    assert (fired(member, "t"), fired(member, "earlier")) == (1, 0)
+    assert state_of(member.reloaded()) == state_of(member.machine)
+
+
+def test_elapsed_time_is_counted_once():
+    """Of two reports that measure from the same count, only the first has an effect."""
+    member = SteppedMember((PROBE,))
+    for from_ms, to_ms in ((0, 500), (0, 900), (500, 400), (500, 700)):
+        member.execute(TimersAdvance(from_ms, to_ms))
+    assert member.machine.timers.elapsed_ms == 700
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(("format", "duration_ms"), [(8, 10 * GRACE_MS), (9, GRACE_MS)])
+def test_time_is_not_counted_for_older_members_or_short_timers(format: int, duration_ms: int):
+    """The log stays quiet unless a long timer runs and all members understand the count."""
+    member = SteppedMember((PROBE,), format=format)
+    member.advance(5000)
+    member.execute(Do(timers=["t"], duration_ms=duration_ms))
+    index = member.machine.index
+    member.advance(GRACE_MS - 1000)
+    assert member.machine.index == index
 
 
 @pytest.mark.medium

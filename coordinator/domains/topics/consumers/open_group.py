@@ -221,7 +221,7 @@ class OpenGroup:
             self.txn.put(self.new_key("again"), self.encode(items))
 
     def delay(self, key: bytes, items: list[Item], delay_ms: int) -> None:
-        """Delay a redelivery, in steps: a new leader restarts only the running step."""
+        """Delay a redelivery, in steps: before format 9, a new leader restarts the running step."""
         step_ms = min(delay_ms, DELAY_STEP_MS)
         for item in items:
             item.later_ms = delay_ms - step_ms

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.replica.expiry.deadlines import BUSY_MS, LeaderClock
-from coordinator.wire import systemkey
+from coordinator.replica.expiry.deadlines import BUSY_MS, GRACE_MS, LeaderClock
 from coordinator.wire.command import LeaseExpire
 
 if TYPE_CHECKING:
@@ -18,15 +17,11 @@ if TYPE_CHECKING:
 LOST_MS: Final = 3000
 """Silence of the log after which leases and timers restart, because renewals may have been
 impossible."""
-GRACE_MS: Final = 60_000
-"""After a start or an outage, leases and timers have at least this long, or their full duration."""
 QUIET_MS: Final = 1500
 """The longest silence of a healthy log. Any excess is not counted against leases and timers,
 because renewals may not have got through."""
 CLOCK_VALID_MS: Final = 600_000
 """How long a silent replica's last wall clock reading counts for the median."""
-_GRANT_TIMERS: Final = frozenset(("waiter", "leave"))
-"""Kinds of timers that end a place in a queue or a grant, which no wall clock may do."""
 
 
 class SharedClock(LeaderClock):
@@ -57,7 +52,6 @@ class SharedClock(LeaderClock):
         self._heard_ms = 0
         self._awaited_ms = 0
         """When a due deadline last had to wait for a batch to confirm it."""
-        self._resume_ms: int | None = None
         self.lag_ms = 0
         self.is_on_duty = False
 
@@ -74,24 +68,6 @@ class SharedClock(LeaderClock):
         """Restart every lease and timer with its full duration."""
         super().start_leading(now_ms)
         self._heard_ms = now_ms
-        self._resume_ms = now_ms + GRACE_MS
-
-    def resume_long_timers(self, wall_ms: int) -> None:
-        """Once after each start, count the time that timers had already run; call it often.
-
-        Otherwise a timer would never fire if no replica lives as long as it lasts. By now the
-        agreed time includes the clocks of all replicas, and `GRACE_MS` allows for their skew.
-        """
-        if self._resume_ms is None or self._heard_ms < self._resume_ms:
-            return
-        self._resume_ms = None
-        for key, record in self.machine.timers.records.items():
-            deadline_ms = self._timers.get((key, record.generation))
-            if not record.started_ms or record.duration_ms <= GRACE_MS or deadline_ms is None:
-                continue
-            if _GRANT_TIMERS.isdisjoint(systemkey.unpack(key)[2:3]):
-                left_ms = record.started_ms + record.duration_ms + GRACE_MS - wall_ms
-                self._timers.set((key, record.generation), min(deadline_ms, self._now_ms + left_ms))
 
     def observe(self, now_ms: int) -> None:
         """Record that a batch has arrived, and make up for a long silence before it."""

@@ -409,7 +409,6 @@ class SharedOrder:
             self._end_query.ask(now_ms)
         if not self._is_caught_up or self._is_leaving:
             return
-        self._clock.resume_long_timers(self._wall_ms)
         beat_ms = DUTY_BEAT_MS if self.is_on_duty or self.is_full else BEAT_MS
         if now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(now_ms):
             # A replica that can write but not read must fall silent, so that another takes over.
