@@ -41,6 +41,7 @@ class PacedCopy:
         self._files = DiskFiles()
         self._fd = -1
         self._synced_bytes = 0
+        self._is_aborted = False
         self.error: OSError | None = None
 
     def __enter__(self) -> PacedCopy:
@@ -51,12 +52,18 @@ class PacedCopy:
         fd, self._fd = self._fd, -1
         self._files.close(fd)
 
+    def abort(self) -> None:
+        """End the copy at its next check, even if the copying thread has not begun it yet."""
+        self._is_aborted = True
+
     def sync_if_grown(self) -> int:
         """Sync the copy if it has grown enough; called by the copying thread.
 
         Returns:
             Nonzero to make SQLite abort the copy.
         """
+        if self._is_aborted:
+            return 1
         if self._fd < 0:
             return 0
         try:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sqlite3
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import chain
 from operator import itemgetter
@@ -448,12 +449,12 @@ class StateStore:
                 await driver.set_progress_handler(copy.sync_if_grown, steps)
                 await connection.exec_driver_sql(f"PRAGMA {SMALL_CACHE}")
                 try:
-                    await connection.exec_driver_sql("VACUUM INTO ?", (os.fspath(target),))
+                    # On a cancellation, SQLAlchemy would wait for the whole copy.
+                    await driver.execute_fetchall("VACUUM INTO ?", (os.fspath(target),))
                 except asyncio.CancelledError:
-                    # Otherwise `close` would have to wait for the rest of the copy.
-                    await driver.interrupt()
+                    copy.abort()
                     raise
-                except exc.DBAPIError:
+                except sqlite3.Error:
                     if copy.error is not None:
                         raise translate(copy.error, f"writing {target}") from copy.error
                     raise

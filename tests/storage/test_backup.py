@@ -1,10 +1,12 @@
 """Backups: complete, unaltered, or refused."""
 
+import asyncio
 import errno
 import hashlib
 import os
 import sqlite3
 import stat
+import threading
 from contextlib import closing
 from itertools import pairwise
 from pathlib import Path
@@ -25,6 +27,7 @@ from coordinator.storage.files import DiskFiles
 from coordinator.storage.state import StateStore
 from coordinator.storage.write_behind import WriteBehind
 from tests.storage.batches import all_versions, batch, check_integrity, row
+from tests.support.waiting import PATIENCE_SECONDS
 
 
 @pytest.fixture
@@ -118,6 +121,35 @@ async def test_a_disk_failure_fails_the_backup(
         await save_backup(store, backup)
     assert read(backup) == before
     assert len(await store.load_meta()) > 0
+
+
+@pytest.mark.medium
+async def test_a_cancelled_backup_stops_copying(
+    store: StateStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """The copy ends at its next check, and the database remains usable."""
+    loop, has_been_cancelled = asyncio.get_running_loop(), threading.Event()
+    target = tmp_path / "copy.db"
+
+    def cancel() -> None:
+        copying.cancel()
+        loop.call_soon(has_been_cancelled.set)  # The task handles its cancellation first.
+
+    class CancellingFiles(DiskFiles):
+        def sync_data(self, fd: int) -> None:
+            if not has_been_cancelled.is_set():
+                loop.call_soon_threadsafe(cancel)
+                has_been_cancelled.wait(PATIENCE_SECONDS)
+
+    monkeypatch.setattr(paced_copy, "DiskFiles", CancellingFiles)
+    monkeypatch.setattr(paced_copy, "UNSYNCED_BYTES_MAX", 1 << 20)
+    await fill(store, 12)
+    target.touch()
+    copying = asyncio.create_task(store.vacuum_into(target))
+    with pytest.raises(asyncio.CancelledError):
+        await copying
+    assert len(read(target)) < 6 << 20
+    assert (await save_backup(store, tmp_path / "backup.db")).size_bytes > 12 << 20
 
 
 async def test_backup_is_complete_and_private(backup: Path, tmp_path: Path):
