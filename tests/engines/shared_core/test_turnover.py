@@ -47,6 +47,24 @@ def test_replicas_that_stop_together_leave_no_member():
     assert list(replace_all(cluster, 9).machine.members) == [9]
 
 
+def test_the_format_waits_for_a_newcomer_when_the_last_old_voter_leaves():
+    cluster = Cluster(2, format=7)
+    cluster.advance(3000)
+    canary, old = cluster.replicas
+    old.execute(MemberPublish(old.member, "", [], old.member, 7))
+    canary.execute(MemberPublish(canary.member, "", [], canary.member, 8))
+    successor = HandReplica(cluster, 3)
+    cluster.replicas.append(successor)
+    cluster.advance(300)
+    successor.execute(MemberPublish(3, "", [], 3, 7))
+    assert (canary.machine.conf_state.voters, canary.machine.format) == ((1, 2), 7)
+    old.order.leave()
+    old.settle()
+    cluster.asleep.append(old)
+    cluster.advance(5000)
+    assert (canary.machine.conf_state.voters, canary.machine.format) == ((1, 3), 7)
+
+
 def test_members_that_answer_no_hello_are_never_alive_and_soon_removed():
     cluster = published(2)
     cluster.replicas[0].execute(MemberPublish(5, "died before it was a voter", [], 5))

@@ -453,7 +453,10 @@ class SharedOrder:
         """Say goodbye and pass on the duties; complete when `pending` is 0, or soon after."""
         self._is_leaving = self._is_goodbye_due = True
         # This is not left to the replica on duty, because all replicas may stop together.
-        removal = ReplicasChange([], [self._member])
+        # Newcomers are added at once, or the format could advance beyond what they can read.
+        machine = self._replica.machine
+        newcomers = {*self.liveness.alive(), *machine.members}.difference(machine.conf_state.voters)
+        removal = ReplicasChange(sorted(newcomers - {self._member}), [self._member])
         self._outgoing.add(Proposal(removal, None, cause="replicas", since_ms=self._replica.now_ms))
         self._update_duty()
 
