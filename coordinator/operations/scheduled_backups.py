@@ -165,7 +165,8 @@ class BackupSchedule:
         if missing > sum(backup.size_bytes for backup in backup_space.expendable(backups)):
             raise NoSpace(
                 f"{self._folder} has {free >> 20} MiB free, but a backup may need "
-                f"{size >> 20} MiB; {backup_space.SPARE_BYTES >> 20} MiB must stay free",
+                f"{size >> 20} MiB; {backup_space.SPARE_BYTES >> 20} MiB must stay free; "
+                f"{backup_space.remedy(self._folder, self._node.cluster_id)}",
                 limit="disk",
             )
         backup_space.free_space(backups, missing)

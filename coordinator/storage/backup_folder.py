@@ -65,8 +65,13 @@ def backup_name(cluster_id: int, saved_ms: int, revision: int) -> str:
     return f"coordinator-{cluster_id:016x}-{moment}-{revision}.db"
 
 
-def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
-    """Return the backups with a cluster id, by revision. Blocks.
+def name_pattern(cluster_id: int) -> str:
+    """Return a shell pattern for the backups of a cluster."""
+    return f"coordinator-{cluster_id:016x}-*"
+
+
+def list_backups(folder: Path, cluster_id: int | None = None) -> list[ScheduledBackup]:
+    """Return the backups with a cluster id, or those of all clusters, by revision. Blocks.
 
     Raises:
         OSError: The folder can't be read.
@@ -74,14 +79,15 @@ def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
     backups = []
     for entry in os.scandir(folder):
         match = _NAME.fullmatch(entry.name)
-        if match is None or int(match[1], 16) != cluster_id or not entry.is_file():
+        if match is None or cluster_id not in (None, int(match[1], 16)) or not entry.is_file():
             continue
         try:
             saved_ms = timegm(time.strptime(match[2], _TIME)) * 1000
             size = entry.stat().st_size
         except (ValueError, FileNotFoundError):
             continue  # The name has no valid date, or another member has just removed the file.
-        backups.append(ScheduledBackup(Path(entry.path), cluster_id, saved_ms, int(match[3]), size))
+        made_by, revision = int(match[1], 16), int(match[3])
+        backups.append(ScheduledBackup(Path(entry.path), made_by, saved_ms, revision, size))
     return sorted(backups, key=lambda backup: (backup.revision, backup.saved_ms))
 
 

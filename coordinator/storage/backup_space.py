@@ -6,6 +6,7 @@ import logging
 import shutil
 from typing import TYPE_CHECKING, Final
 
+from coordinator.storage.backup_folder import list_backups, name_pattern
 from coordinator.storage.segments import SEGMENT_BYTES
 
 if TYPE_CHECKING:
@@ -45,6 +46,19 @@ def expendable(backups: list[ScheduledBackup]) -> list[ScheduledBackup]:
     return [backup for backup in backups[:-1] if backup is not latest]
 
 
+def remedy(folder: Path, cluster_id: int) -> str:
+    """Advise how to get space in a folder, naming the backups that other clusters left. Blocks."""
+    others = [backup for backup in list_backups(folder) if backup.cluster_id != cluster_id]
+    if not others:
+        return "enlarge the disk or lower --backup-retention"
+    patterns = sorted({str(folder / name_pattern(backup.cluster_id)) for backup in others})
+    size = sum(backup.size_bytes for backup in others)
+    return (
+        f"backups of other clusters, such as this one before a restore, use {size >> 20} MiB and "
+        f"are never deleted automatically: move or delete {' '.join(patterns)}, or enlarge the disk"
+    )
+
+
 def free_space(backups: list[ScheduledBackup], missing_bytes: int) -> None:
     """Delete the oldest backups until they add up to ``missing_bytes``; never the newest. Blocks.
 
@@ -56,7 +70,7 @@ def free_space(backups: list[ScheduledBackup], missing_bytes: int) -> None:
         backup.path.unlink(missing_ok=True)
         missing_bytes -= backup.size_bytes
         _log.warning(
-            "deleted the backup %s early, because its disk is short of space; "
-            "enlarge the disk or lower --backup-retention",
+            "deleted the backup %s early, because its disk is short of space; %s",
             backup.path,
+            remedy(backup.path.parent, backup.cluster_id),
         )

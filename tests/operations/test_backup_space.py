@@ -39,7 +39,10 @@ async def test_old_backups_yield(
     free: int,
     kept: list[int],
 ) -> None:
-    """Only as many backups as necessary are deleted, oldest first, and each with a warning."""
+    """Only as many backups as necessary are deleted, oldest first, and each with a warning.
+
+    Warnings and failures name the backups of other clusters, which stay.
+    """
     old = [tmp_path / backup_name(CLUSTER, 1000 * revision, revision) for revision in range(1, 5)]
     foreign = tmp_path / backup_name(CLUSTER + 1, 0, 1)
     for file in (*old, foreign, tmp_path / "state.db"):
@@ -74,6 +77,9 @@ async def test_old_backups_yield(
         await asyncio.gather(*(asyncio.all_tasks() - others))
     assert [backup.revision for backup in list_backups(tmp_path, CLUSTER)] == kept
     assert foreign.exists()
+    is_short = free < GROWTH_BYTES + SIZE and (leads or is_shared)
+    assert (f"coordinator-{CLUSTER + 1:016x}-*" in caplog.text) == is_short
+    assert f"coordinator-{CLUSTER:016x}-*" not in caplog.text
     for file in old:
         assert (file.name in caplog.text) != file.exists()
 
