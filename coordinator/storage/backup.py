@@ -36,6 +36,7 @@ from coordinator.storage.large_files import remove_large
 from coordinator.storage.migrate import schema_revision
 from coordinator.storage.state import StateStore, decode_meta, encode_meta, select_meta
 from coordinator.storage.write_behind import WriteBehind
+from coordinator.wire.command import OLDEST
 
 MAGIC: Final = b"COORDBK1".ljust(512, b"\0")
 TRAILER_BYTES: Final = len(MAGIC) + hashlib.sha256().digest_size
@@ -62,6 +63,8 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The digest in the trailer, in hexadecimal."""
     schema: str
     """Schema revision."""
+    format: int
+    """The format of the cluster that made it."""
     revision: int
     compact_revision: int
     applied_index: int
@@ -180,6 +183,7 @@ def verify_backup(path: str | os.PathLike[str]) -> BackupStatus:
         size_bytes=size,
         sha256=sha256,
         schema=written_schema,
+        format=int(facts.get("format", OLDEST)),
         revision=revision,
         compact_revision=compact_revision,
         keys=keys,

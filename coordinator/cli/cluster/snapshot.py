@@ -209,6 +209,7 @@ async def status(context: Context) -> None:
                 "raftTerm": backup.applied_term,
                 "cluster": f"{backup.cluster_id:016x}",
                 "schema": backup.schema,
+                "format": backup.format,
             }
         )
     elif context.write_out == "table":

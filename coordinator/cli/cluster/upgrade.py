@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import time
 from functools import partial
 from typing import TYPE_CHECKING
@@ -30,6 +31,18 @@ LAG_ENTRIES = 100
 SILENT_SECONDS = 15.0
 """How long a member may be silent before the command gives up."""
 AGAIN = "then run the same command again to continue with the remaining members"
+FIRST_RELEASES = {
+    1: "0.1.0",
+    2: "0.2.0",
+    3: "0.3.0",
+    4: "0.4.0",
+    5: "0.5.0",
+    6: "0.6.0",
+    7: "0.7.0",
+    8: "0.8.0",
+    9: "0.9.0",
+}
+"""The first release that reads each cluster format."""
 
 
 def add(command_set: CommandSet) -> None:
@@ -74,6 +87,7 @@ async def upgrade(context: Context) -> None:
     rolling = _Upgrade(context, members)
     statuses = await rolling.require_health()
     target = context.flags.to
+    require_readable_format(target, list(statuses.values()))
     pending = [
         member
         for member in members
@@ -98,6 +112,35 @@ async def upgrade(context: Context) -> None:
         f"all {len(members)} members run {', '.join(sorted(set(versions.values())))}, "
         f"format {min(formats)}; {len(pending)} were restarted",
     )
+
+
+def require_readable_format(target: str, statuses: list[ClusterStatusResult]) -> None:
+    """Refuse a release that is known to be too old for the cluster's format.
+
+    Raises:
+        CommandError: Members would not start with it.
+    """
+    running = {status.version for status in statuses}
+    release = _numbers(target)
+    if target in running or not release or release > _numbers(__version__):
+        return
+    readable = [format for format, first in FIRST_RELEASES.items() if _numbers(first) <= release]
+    format = max(status.format for status in statuses)
+    if readable and max(readable) < format:
+        current = output.clean(max(running, key=_numbers))
+        raise CommandError(
+            f"the cluster has format {format}, but {target} reads only up to format "
+            f"{max(readable)}; no member was restarted. If {target} is already selected on the "
+            f"machines, no member can restart until you select {current} again, for example with "
+            f"`deploy/systemd/rollback.sh {current} $HOSTS`. To downgrade, restore a backup from "
+            "before the upgrade"
+        )
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    """Return the three numbers that a version begins with; empty if it does not."""
+    match = re.match(r"(\d+)\.(\d+)\.(\d+)", version)
+    return tuple(map(int, match.groups())) if match else ()
 
 
 def member_name(member: MemberInfo) -> str:

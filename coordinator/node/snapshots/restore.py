@@ -27,7 +27,13 @@ from coordinator.state.machine import membership
 from coordinator.state.machine.restore import reset_for_restore
 from coordinator.storage.backup import BackupStatus, restore_backup
 from coordinator.storage.backup_history import first_cluster_id
-from coordinator.storage.errors import REMEDY, ArchiveDamaged, DirectoryForeign, StateDamaged
+from coordinator.storage.errors import (
+    REMEDY,
+    ArchiveDamaged,
+    DirectoryForeign,
+    SchemaTooNew,
+    StateDamaged,
+)
 from coordinator.storage.files import DiskFiles, discard
 from coordinator.storage.identity import DataDirectory, MemberIdentity
 from coordinator.storage.record import LogBatch
@@ -212,7 +218,11 @@ async def prepare_new_cluster(
     Raises:
         HistoryGone: The backup does not have the revision.
         ArchiveDamaged: The backup holds no state.
+        SchemaTooNew: The backup has a newer format than this release reads.
     """
+    format = (await store.load_meta()).get("format", FORMAT)
+    if format > FORMAT:
+        raise SchemaTooNew("the backup", f"format {format}", f"format {FORMAT}")
     changed = await rewind(store, revision) if revision else []
     machine = await load_machine(domains, store)
     if not machine.index:

@@ -33,10 +33,12 @@ from coordinator.storage.errors import (
     ArchiveDamaged,
     DirectoryForeign,
     DirectoryInUse,
+    SchemaTooNew,
 )
 from coordinator.storage.identity import DataDirectory
 from coordinator.storage.state import StateStore
 from coordinator.wire import systemkey
+from coordinator.wire.command import FORMAT
 from coordinator.wire.raft import ConfState
 from coordinator_sdk.errors import (
     Compacted,
@@ -435,3 +437,15 @@ async def test_forcing_needs_a_member_that_is_down(tmp_path: Path):
     async with running(tmp_path / "alone") as node:
         assert node.cluster_id == cluster
         assert node.revision == 2
+
+
+async def test_a_backup_of_a_newer_format_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An older release would otherwise relabel records that it does not understand."""
+    backup, _, _ = await backed_up(tmp_path)
+    assert verify_backup(backup).format == FORMAT
+    monkeypatch.setattr(restore_module, "FORMAT", FORMAT - 1)
+    with pytest.raises(SchemaTooNew):
+        await restored(backup, tmp_path / "new")
+    assert not (tmp_path / "new").exists()

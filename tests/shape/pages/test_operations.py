@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator.api.registry import Operation
+from coordinator.cli.cluster.upgrade import FIRST_RELEASES
 from coordinator.domains import DOMAINS, apis
 from coordinator.operations import sessions
 from coordinator.state.machine.machine import Machine
@@ -81,6 +82,7 @@ def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None
     page = (repository / "docs/howto/upgrade.md").read_text(encoding="utf-8")
     rows = {int(number): row for number, row in FORMATS.findall(page.partition("## Formats")[2])}
     assert rows.keys() == {*RELEASED, FORMAT}
+    assert {format: row.split()[0] for format, row in rows.items()} == FIRST_RELEASES
     needed = {
         (format, kind.__module__.rpartition(".")[2])
         for used, format in Machine(DOMAINS).since.items()
