@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from coordinator.cli.serve import main
+from coordinator.cli import launch
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(launch.coordinator())

@@ -353,3 +353,32 @@ def test_dns_zones_are_parsed_and_may_not_nest() -> None:
         assert "--dns-zones" in problems(dns_zones=text)[0]
     (found,) = problems(dns_zones="svc.example,orders.svc.example")
     assert "overlaps with svc.example" in found
+
+
+def test_an_overridden_line_of_the_file_causes_a_warning(tmp_path: Path) -> None:
+    """The warning names both values, but no secret. An equal or empty value causes none."""
+    file = tmp_path / "c.toml"
+    file.write_text("""
+        data-dir = "/encrypted"
+        max-txn-ops = "many"
+        initial-cluster-token = "secret-1"
+        advertise-client-urls = ["http://me:secret-2@a:1"]
+        election-timeout = "1s"
+        backup-retention = ""
+        name = "kept"
+    """)
+    flags = {
+        "config-file": str(file),
+        "data-dir": "plain",
+        "initial-cluster-token": "secret-3",
+        "advertise-client-urls": "http://a:1",
+        "election-timeout": "1000",
+        "backup-retention": "3",
+        "name": "",
+    }
+    config = resolve(flags, {"COORDINATOR_MAX_TXN_OPS": "7"})
+    warnings = {text.split()[0]: text for text in rules.warnings(config) if str(file) in text}
+    assert len(warnings) == 4
+    assert {"/encrypted", "--data-dir", "plain"} <= set(warnings["data-dir"].split())
+    assert {"many", "COORDINATOR_MAX_TXN_OPS", "7"} <= set(warnings["max-txn-ops"].split())
+    assert "secret-" not in warnings["initial-cluster-token"] + warnings["advertise-client-urls"]

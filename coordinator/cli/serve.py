@@ -194,6 +194,8 @@ def _show(config: Config, with_origin: bool) -> int:
     for flag, setting in flags.items():
         line = f"{flag:{width}}  {display_value(config, flag)}"
         terminal.print_line(f"{line}  # {config.origins[setting.name]}" if with_origin else line)
+    for warning in config.overridden:
+        terminal.print_error(f"{PROGRAM}: warning: {warning}")
     return 0
 
 
@@ -249,6 +251,7 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     Raises:
         ConfigError: The settings cannot be used.
     """
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # Certificates and keys reload by themselves.
     log_lines.configure(config.log_level, config.log_format)
     for warning in rules.warnings(config):
         logger.warning("%s", warning)

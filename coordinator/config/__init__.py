@@ -9,6 +9,7 @@ never overrides another source.
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 import re
 import tomllib
@@ -103,6 +104,7 @@ class Config:
         etcd_password_file: The file that ``etcd_password`` was read from, if any.
         postgres_password: The password of the user in ``postgres_url``; not a flag either.
         origins: Where each value came from: default, flag, environment or file.
+        overridden: A warning for each line of the file that another source contradicts.
     """
 
     name: str = _flag("default", "Name of this member.", _MEMBER)
@@ -358,6 +360,7 @@ class Config:
     etcd_password_file: str = field(default="", repr=False)
     postgres_password: str = field(default="", repr=False)
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    overridden: tuple[str, ...] = field(default=(), repr=False, compare=False)
 
     # Values derived from the flags.
 
@@ -429,6 +432,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
     origins: dict[str, str] = {}
     problems: list[str] = []
     url_passwords: list[str] = []
+    overridden: list[str] = []
     path = flags.get("config-file") or environment.get("COORDINATOR_CONFIG_FILE", "").strip()
     from_file = _read_file(Path(path), settings, problems) if path else {}
     for flag, setting in settings.items():
@@ -446,15 +450,35 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
                 values[setting.name] = _read_value(setting, text)
             except ValueError as error:
                 problems.append(f"{rules.problem(flag, text, str(error))} ({origin})")
+            if _contradicts(setting, text, in_file := from_file.get(flag, "")):
+                source = f"--{flag}" if origin == "flag" else variable
+                overridden.append(
+                    f"{flag} = {_masked(setting, in_file)} in {path} has no effect, "
+                    f"because {source} overrides it with {_masked(setting, text)}"
+                )
     for name in PASSWORDS:
         values[name] = _password(environment, f"COORDINATOR_{name.upper()}", problems)
     if not environment.get("COORDINATOR_ETCD_PASSWORD", "").rstrip("\r\n"):
         values["etcd_password_file"] = environment.get("COORDINATOR_ETCD_PASSWORD_FILE", "").strip()
-    config = _with_derived_defaults(Config(**values, origins=origins))
+    config = _with_derived_defaults(Config(**values, origins=origins, overridden=tuple(overridden)))
     problems += config.validate()
     if problems:
         raise ConfigError([_without_passwords(problem, url_passwords) for problem in problems])
     return config
+
+
+def _contradicts(setting: Any, effective: str, in_file: str) -> bool:
+    """Return whether the file has a value that means something else than the effective one."""
+    if not in_file.strip() or in_file == effective:
+        return False
+    with contextlib.suppress(ValueError):
+        return bool(_read_value(setting, in_file) != _read_value(setting, effective))
+    return True
+
+
+def _masked(setting: Any, text: str) -> str:
+    """Mask a secret setting, or the passwords in the URLs of any other."""
+    return MASK if setting.metadata["is_secret"] else mask_url(text)
 
 
 def _without_passwords(problem: str, passwords: list[str]) -> str:
@@ -542,5 +566,4 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
 
 def display_value(config: Config, flag: str) -> str:
     """Format the value of a flag for display; secrets are masked."""
-    is_secret = setting_fields()[flag].metadata["is_secret"]
-    return "***" if is_secret else mask_url(flag_text(config.value_of(flag)))
+    return _masked(setting_fields()[flag], flag_text(config.value_of(flag)))

@@ -41,7 +41,7 @@ def problems(config: Config) -> list[str]:
 
 def warnings(config: Config) -> list[str]:
     """Return warnings about settings that are valid but rarely intended; logged at every start."""
-    texts = auth_rules.warnings(config)
+    texts = [*config.overridden, *auth_rules.warnings(config)]
     urls = [url for url in config.advertise_client_urls if parse_url(url).is_unspecified]
     if urls:
         texts.append(

@@ -325,3 +325,42 @@ def test_startup_loads_nothing_optional(tmp_path: Path) -> None:
     assert routes > 100
     assert described == 0
     assert UNUSED & set(modules.split()) == set()
+
+
+HANGING_UP = """
+import importlib, os, signal, sys, tomllib
+
+def hang_up(event, arguments):
+    if event == "import" and arguments[0] == "coordinator.config" or event == "socket.bind":
+        os.kill(os.getpid(), signal.SIGHUP)
+
+signal.signal(signal.SIGHUP, signal.SIG_DFL)
+sys.addaudithook(hang_up)
+with open("pyproject.toml", "rb") as file:
+    module, name = tomllib.load(file)["project"]["scripts"][sys.argv.pop(1)].split(":")
+sys.exit(getattr(importlib.import_module(module), name)())
+"""
+
+
+@process
+@pytest.mark.slow
+@pytest.mark.parametrize("program", ["coordinator serve", "coordinator-etcd"])
+def test_sighup_never_stops_a_member(tmp_path: Path, program: str) -> None:
+    """The installed programs survive it while they import, start, serve and stop."""
+    url = f"http://127.0.0.1:{free_port()}"
+    command = [sys.executable, "-c", HANGING_UP, *program.split(), f"--data-dir={tmp_path}"]
+    command += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
+    command += [f"--listen-peer-urls=http://127.0.0.1:{free_port()}"]
+    with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE, text=True) as member:
+        try:
+            assert member.stderr is not None
+            assert any("ready " in line for line in member.stderr)
+            member.send_signal(signal.SIGHUP)
+            with urllib.request.urlopen(f"{url}/livez", timeout=30) as answer:
+                assert answer.status == 200
+            member.terminate()
+            for _ in member.stderr:
+                member.send_signal(signal.SIGHUP)
+            assert member.wait() == 0
+        finally:
+            member.kill()

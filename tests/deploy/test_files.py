@@ -87,12 +87,15 @@ def test_the_systemd_unit_is_valid_and_hardened(repository: Path, tmp_path: Path
 
 
 def test_the_systemd_unit_notifies_and_restarts_on_failure(repository: Path) -> None:
-    """The unit reports readiness, allows time to stop, and restarts after any failure but invalid
-    settings."""
+    """The unit reports readiness, allows time to stop, and never gives up restarting."""
     text = (repository / "deploy/systemd/coordinator.service").read_text()
     settings = dict(re.findall(r"^(\w+)=(.*)$", text, re.MULTILINE))
     assert settings["Type"] == "notify"
-    assert (settings["Restart"], settings["RestartPreventExitStatus"]) == ("on-failure", "2")
+    assert (settings["Restart"], settings["RestartForceExitStatus"]) == ("on-failure", "SIGHUP")
+    assert settings["StartLimitIntervalSec"] == "0"
+    assert "RestartPreventExitStatus" not in settings
+    assert "ExecReload" in settings
+    assert f"--data-dir {settings['RequiresMountsFor']}" in settings["ExecStart"]
     assert int(settings["TimeoutStopSec"]) > 10
     flags = re.findall(r"--([\w-]+)", settings["ExecStart"])
     assert set(flags) <= {"config-file", *setting_fields()}

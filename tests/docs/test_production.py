@@ -1,5 +1,6 @@
 """The production page, and those of its recipes that the rehearsal does not run."""
 
+import re
 import shutil
 import tomllib
 from collections.abc import Iterator
@@ -19,7 +20,10 @@ def test_the_settings_require_a_login_and_fit_the_unit(repository: Path) -> None
     """Simulated machines show neither: their clients are local, and they have no sandbox."""
     settings = tomllib.loads((repository / "deploy/coordinator.toml").read_text())
     assert settings["require-auth"] is True
-    assert Path(settings["backup-dir"]).parent == Path(settings["data-dir"]).parent
+    unit = (repository / "deploy/systemd/coordinator.service").read_text()
+    flags = dict(re.findall(r" --([\w-]+) (\S+)", unit))
+    assert Path(settings["backup-dir"]).parent == Path(flags["data-dir"]).parent
+    assert not flags.keys() & settings.keys(), "the unit overrides a line of the file"
 
 
 @pytest.fixture(scope="module")

@@ -1,0 +1,23 @@
+"""The entry points of the server programs, which ignore SIGHUP before their slow imports."""
+
+from __future__ import annotations
+
+import signal
+import sys
+
+
+def coordinator() -> int:
+    """Run ``coordinator``, and return its exit status."""
+    if sys.argv[1:2] in (["serve"], ["agent"]):
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    from coordinator.cli.serve import main
+
+    return main()
+
+
+def coordinator_etcd() -> int:
+    """Run ``coordinator-etcd``, and return its exit status."""
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    from coordinator.cli.etcd import main
+
+    return main()
