@@ -17,9 +17,16 @@ for number in 0 1 2; do
         TMPDIR=${data%/*} coordctl snapshot restore - --data-dir "$data.new" --name "$POD_NAME" \
             --initial-cluster "$MEMBERS" --initial-cluster-token "$1" \
             --initial-advertise-peer-urls "https://$POD_NAME.coordinator.$POD_NAMESPACE.svc:2380"
+    ' restore "$token" <"$backup"
+done
+# The data is replaced only after every pod has unpacked the backup.
+for number in 0 1 2; do
+    # shellcheck disable=SC2016
+    kubectl exec --stdin "coordinator-$number" -- sh -euc '
+        data=$COORDINATOR_DATA_DIR
         [ ! -e "$data" ] || mv "$data" "$data.before-$1"
         mv "$data.new" "$data"
         sync "${data%/*}"
-    ' restore "$token" <"$backup"
+    ' restore "$token" </dev/null
 done
 echo "All three pods are restored."

@@ -96,6 +96,29 @@ def test_a_failed_installation_names_its_cause_and_is_removed(site: Site, machin
     assert selected(site) == "first"
 
 
+@pytest.mark.parametrize(
+    ("program", "script", "reason"),
+    [
+        ("python3", '{real} "$@"; [ $1 = -c ] || echo home = ~/home/me >$3/pyvenv.cfg', "home/me"),
+        ("setpriv", "exit 126", "cannot run python3"),
+        ("ssh", '[[ $1 != *.2 ]] || exit 255; exec {real} "$@"', ".2: NOT installed"),
+    ],
+    ids=["hidden Python", "unreadable Python", "unreachable second machine"],
+)
+def test_nothing_is_installed_unless_all_machines_can_run_it(
+    site: Site, machine: Path, program: str, script: str, reason: str
+) -> None:
+    build(site, "first")
+    path = site.folder / "bin" / program
+    real = path.rename(path.with_suffix(".real"))
+    try:
+        write_program(path, script.format(real=real))
+        assert reason in site.shell(f"{INSTALL} 10.0.0.2", fails=True)
+    finally:
+        real.replace(path)
+    assert list(machine.glob("opt/*")) == []
+
+
 def test_a_manual_installation_is_replaced_and_kept(site: Site, machine: Path) -> None:
     manual, wheel = machine / "opt/coordinator", build(site, "manual")
     site.shell(f"python3 -m venv {manual}; {manual}/bin/pip install {wheel}")

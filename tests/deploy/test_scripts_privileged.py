@@ -26,7 +26,11 @@ mount --bind etc /etc
 for path in /opt /run /var/lib /var/log /usr/local/bin /usr/libexec; do
     mount -t tmpfs -o mode=755 tmpfs $path
 done
-mkdir /run/sshd
+mkdir /run/sshd /opt/python
+# The installer refuses an interpreter in a home directory, where this one may be.
+mount --bind "$PYTHON_HOME" /opt/python
+echo /opt/python/lib > /etc/ld.so.conf.d/python.conf
+/sbin/ldconfig -X
 id sshd || useradd --system sshd
 useradd --password '*' --home-dir /run deployer
 install -m 644 user.pub /run
@@ -63,14 +67,15 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     site, folder = Site(tmp_path_factory.mktemp("site")), tmp_path_factory.mktemp("sshd")
     site.user, site.hosts = "deployer", ["one.test", "two.test"]
     (folder / "hosts").write_text("\n{} one.test\n{} two.test\n".format(*site.machines))
-    launcher = ["env", f"SUDO={sudo}", "unshare", "--mount", "sh", "-ec", BOOT, "boot"]
+    launcher = ["env", f"SUDO={sudo}", f"PYTHON_HOME={sys.base_prefix}"]
+    launcher += ["unshare", "--mount", "sh", "-ec", BOOT, "boot"]
     with sshd(folder, launcher, "PermitRootLogin no", "AuthorizedKeysFile /run/user.pub") as ssh:
         write_program(site.folder / "bin/ssh", f'exec {ssh} "$@"')
         yield site
 
 
 def test_a_user_with_sudo_installs_the_locked_packages_for_named_hosts(site: Site) -> None:
-    python = Path(sys.executable).resolve()
+    python = f"/opt/python/bin/{Path(sys.executable).resolve().name}"
     site.shell(f"make dist; DEPLOY_PYTHON={python} deploy/systemd/install.sh one.test")
     listing = site.shell("on_member one.test /opt/coordinator/bin/pip list --format=json 2>errors")
     installed = {(canonicalize_name(each["name"]), each["version"]) for each in json.loads(listing)}

@@ -22,6 +22,7 @@ ABSOLUTE_PATH = re.compile(r"""(?<![^\s"'=<>(])/(?!dev/)""")
 SLOW_SITE = str(Path(__file__).parents[2] / "support/slow_site")
 """Gives members realistic syncs; see `tests.support.slow_disk`."""
 UNIT = "etc/systemd/system/coordinator.service"
+SETTINGS = "etc/coordinator/coordinator.toml"
 RESTARTS_LEFT = "restarts-left"
 """If the site has this file, restarts fail after the number in it."""
 
@@ -31,6 +32,13 @@ def confine(text: str, machine: Path) -> str:
     network, _, number = machine.name.rpartition(".")
     text = text.replace("127.0.0.1", f"{network}.{100 + int(number)}")
     return ABSOLUTE_PATH.sub(f"{machine}/", text)
+
+
+def _confined_copy(settings: Path, machine: Path) -> str:
+    """Return the path of a settings file whose paths lead into a machine's folder."""
+    copy = machine / "run/settings.toml"
+    copy.write_text(confine(settings.read_text(), machine))
+    return str(copy)
 
 
 def member_process(machine: Path) -> psutil.Process | None:
@@ -55,7 +63,10 @@ def ssh(*arguments: str) -> int:
         **{name: value for name, value in os.environ.items() if name.endswith("_TIMEOUT")},
         "COORDCTL_ENDPOINTS": confine(os.environ["DEFAULT_ENDPOINT"], machine),
     }
-    command = ["sh", "-c", confine(" ".join(words), machine)]
+    script, settings = confine(" ".join(words), machine), machine / SETTINGS
+    if "config show" in script and settings.exists():
+        script = script.replace(str(settings), _confined_copy(settings, machine))
+    command = ["sh", "-c", script]
     piped = sys.stdin.buffer.read()  # As with SSH, a redirected file arrives as a pipe.
     return subprocess.run(command, cwd=machine, env=environment, input=piped).returncode
 
@@ -102,9 +113,8 @@ def _start(machine: Path, variables: dict[str, str]) -> None:
     text = confine((machine / UNIT).read_text(), machine)
     unit = dict(re.findall(r"^(\w+)=(.*)$", text, re.MULTILINE))
     command = shlex.split(unit["ExecStart"])
-    place, settings = command.index("--config-file") + 1, machine / "run/settings.toml"
-    settings.write_text(confine(Path(command[place]).read_text(), machine))
-    command[place] = str(settings)
+    place = command.index("--config-file") + 1
+    command[place] = _confined_copy(Path(command[place]), machine)
     with (
         socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications,
         (machine.parent / f"logs/{machine.name}.log").open("ab") as log,

@@ -35,6 +35,7 @@ STAND_INS = {
     "systemctl": f'exec "{sys.executable}" -P "{commands.__file__}" systemctl "$@"',
     "sudo": '[ "$1 $2" = "-n -H" ]; shift 2; USER=root exec "$@"',
     "systemd-sysusers": '[ "$USER" = root ]',
+    "setpriv": '[ "$USER" = root ]; while [[ $1 == --* ]]; do shift; done; exec "$@"',
     "chown": '[ "$USER" = root ]',
     "make": '[ "$*" = dist ]; rm -rf dist; mkdir dist; cp "$WHEEL" dist',
     "python3": f"""[ "$1 $2" = "-m venv" ] || exec "{sys.executable}" "$@"

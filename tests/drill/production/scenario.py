@@ -7,6 +7,7 @@ rules are sped up, and it detects only fast growth, because the caches have no t
 from __future__ import annotations
 
 import asyncio
+import json
 import random
 import shutil
 import sys
@@ -17,6 +18,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -173,6 +175,14 @@ class Rehearsal:
             self.site.recipe("upgrade", "upgrade")
         block_until("the new format", lambda: self.root.cluster.status().format == FORMAT)
         assert self.versions() == {__version__: 3}
+        self.refuse_late_rollback()
+
+    def refuse_late_rollback(self) -> None:
+        """Try to return to the previous release. Later steps restart members, which must work."""
+        for host in self.site.hosts:
+            identity = self.site.folder / host / "var/lib/coordinator/data/log/identity"
+            block_until("the stored format", partial(_has_format, identity))
+        assert "NOT rolled back" in self.site.recipe("upgrade", "rollback", fails=True)
 
     def renew(self) -> None:
         """Give the members expiring certificates, and answer the alert by renewing them."""
@@ -286,6 +296,10 @@ class Rehearsal:
             assert not self.root.kv.get("after-the-backup"), "the cluster was not restored"
             self.ledger.excused = self.ledger.placed() - saved
             self.start_applications()
+
+
+def _has_format(identity: Path) -> bool:
+    return bool(json.loads(identity.read_text())["format"] == FORMAT)
 
 
 def rehearse(folder: Path, seconds: float, seed: int = 1) -> dict[str, Any]:
