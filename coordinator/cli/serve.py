@@ -294,8 +294,8 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     from coordinator.domains import apis
     from coordinator.engines.select import engine_of
     from coordinator.node.cluster_view import MembershipEnded
+    from coordinator.node.collector import collect_on_ticks
     from coordinator.node.node import Node
-    from coordinator.node.young_objects import YoungObjects
     from coordinator.server.server import Server, listen, listen_for_probes
 
     engine = engine_of(config)
@@ -314,9 +314,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
             return 0
         app = build_app(node, domains)
         server = Server(app, app.state.serving, sockets, probe_sockets)
-        gc.freeze()  # Objects loaded at startup live forever; scanning them only costs time.
-        young = YoungObjects()
-        node.on_tick.append(lambda: young.collect_if_overdue(node.machine.index))
+        collect_on_ticks(node)
         await server.startup()
         serving = asyncio.ensure_future(server.until_stopped())
         ended = asyncio.ensure_future(node.stopped.wait())
@@ -378,10 +376,10 @@ def _tune_collector() -> None:
     """Exclude loaded modules from garbage collection, and collect less often.
 
     While the heap grows, each collection scans at most 3,000 objects, which keeps pauses short.
-    A full collection runs only after more than 100 million new objects.
+    Full collections are left to `coordinator.node.old_objects`.
     """
     gc.freeze()
-    gc.set_threshold(1_000, 1, 36_000)
+    gc.set_threshold(1_000, 1, 2**31 - 1)
 
 
 def _tune_allocator() -> None:
