@@ -31,6 +31,7 @@ from coordinator.api.totals.follower import TallyFollower
 from coordinator.api.totals.metrics import register as register_totals
 from coordinator.api.totals.sessions import SessionTally
 from coordinator.api.totals.usage import register as register_usage
+from coordinator.api.tracebacks import drop_tracebacks
 from coordinator.metrics import Metrics
 from coordinator.operations import (
     alarms,
@@ -209,6 +210,7 @@ def _non_utf8_part(scope: Scope) -> str | None:
 
 async def _on_api_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, CoordinatorError)
+    drop_tracebacks(error)
     answer = answer_error(error)
     answer.headers.update(age(request))
     return answer
@@ -217,6 +219,10 @@ async def _on_api_error(request: Request, error: Exception) -> Response:
 async def _on_validation_error(request: Request, error: Exception) -> Response:
     """Turn a validation error into one that names the first wrong field."""
     assert isinstance(error, RequestValidationError)
+    drop_tracebacks(error)
+    for each in error.errors():
+        if isinstance(cause := each.get("ctx", {}).get("error"), Exception):  # From a validator.
+            drop_tracebacks(cause)
     problem = error.errors()[0]
     location = [part for part in problem["loc"] if part not in ("body", "query", "path", "header")]
     message = problem["msg"]
@@ -229,6 +235,7 @@ async def _on_validation_error(request: Request, error: Exception) -> Response:
 
 async def _on_http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
+    drop_tracebacks(error)
     reply_error: CoordinatorError
     if error.status_code == 404:
         state = request.app.state

@@ -26,6 +26,7 @@ from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import Clocks, record
 from coordinator.api.trace import TRACE
+from coordinator.api.tracebacks import drop_tracebacks
 from coordinator.node.containment import Subject
 from coordinator_sdk.errors import (
     CoordinatorError,
@@ -288,6 +289,7 @@ class Connection(Responder):
         failure = error if isinstance(error, CoordinatorError) else internal_error(error)
         self.node.traffic.count_failure(failure)
         self._fail(id, for_client(failure))
+        drop_tracebacks(error)
 
     def fail_streams(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""

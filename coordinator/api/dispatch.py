@@ -155,6 +155,7 @@ class Dispatcher:
         finally:
             self.large_change_budget.release(large_bytes)
             connection.end()
+            del connection  # It holds the error, whose traceback holds this frame.
 
     def read(self, connection: Connection, body: Struct) -> None:
         """Start a query like `call`, for a connection of one request that takes the answer itself.

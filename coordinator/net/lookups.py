@@ -85,12 +85,12 @@ async def connect_in_order(
     Raises:
         OSError: No target accepts a connection, or TLS fails.
     """
-    failure = OSError(f"{name} does not resolve to an IP address")
-    for target in targets:
+    for number, target in enumerate(targets, 1):
         try:
             return await connect(*target, ssl=tls, server_hostname=name if tls else None)
         except ssl.SSLError:
             raise
-        except OSError as error:
-            failure = error
-    raise failure
+        except OSError:
+            if number == len(targets):
+                raise
+    raise OSError(f"{name} does not resolve to an IP address")

@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from fastapi import Request, Response
-from starlette.responses import StreamingResponse
 
 from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.routes import ALWAYS, documented, new_router, standing
+from coordinator.api.http.streamed_response import StreamedResponse
 from coordinator.api.login.authorization import authorize_backup
 from coordinator.api.reading import fresh
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
@@ -64,7 +64,7 @@ async def snapshot(request: Request) -> Response:
         REVISION_HEADER: str(status.revision),
         **standing(request),
     }
-    return StreamingResponse(_chunks(file), 200, headers, "application/octet-stream")
+    return StreamedResponse(_chunks(file), 200, headers, "application/octet-stream")
 
 
 class Backups:

@@ -11,7 +11,7 @@ from typing import Any
 from websockets.asyncio.client import ClientConnection, connect
 
 from coordinator_sdk.errors import error_from_wire
-from coordinator_sdk.protocol.auth import Login
+from coordinator_sdk.protocol.auth import Login, Reauthenticate
 from coordinator_sdk.protocol.cluster import CLIENT_FEATURES, Hello
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result, Stream
@@ -102,7 +102,9 @@ def _resolve(future: asyncio.Future[Any] | None, result: object) -> None:
 
 
 @asynccontextmanager
-async def connected(url: str) -> AsyncIterator[RawConnection]:
+async def connected(
+    url: str, login: Login | Reauthenticate | None = None
+) -> AsyncIterator[RawConnection]:
     """Connect to a member under the production profile, log in and greet."""
     options: dict[str, Any] = {"ssl": production.client_context(), "subprotocols": [MSGPACK.name]}
     options |= {"compression": None, "max_size": None, "ping_interval": None, "proxy": None}
@@ -112,7 +114,7 @@ async def connected(url: str) -> AsyncIterator[RawConnection]:
     ):
         connection = RawConnection(socket)
         tasks = [group.create_task(connection._write()), group.create_task(connection._read())]
-        await connection.log_in()
+        await (connection.log_in() if login is None else connection.call(login))
         await connection.call(Hello(features=list(CLIENT_FEATURES)))
         yield connection
         for task in tasks:

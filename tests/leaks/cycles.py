@@ -15,18 +15,28 @@ from typing import Any, Final
 
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
-from coordinator_sdk.protocol.consumers import GivenBack
-from coordinator_sdk.protocol.kv import Cancel, Put, Txn
+from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, ConsumerGroupSet, GivenBack
+from coordinator_sdk.protocol.kv import Cancel, Put, Txn, Watch
 from coordinator_sdk.protocol.publishing import MessageDraft
 from coordinator_sdk.protocol.requests import PassingRequest, StreamRequest
-from coordinator_sdk.protocol.signals import TopicServe
-from coordinator_sdk.protocol.topics import Retention, TopicPublish
+from coordinator_sdk.protocol.services import ServiceWatch
+from coordinator_sdk.protocol.signals import TopicListen, TopicServe
+from coordinator_sdk.protocol.topics import Retention, TopicPublish, TopicSubscribe
 from tests.leaks.connection import RawConnection, connected
 from tests.support.namespaces import HOUR_MS, filling
 
 NAMESPACE: Final = "default"
 LASTING: Final = "lasting"
 """The name of the objects that all rounds share."""
+OBSERVERS: Final = (
+    ConsumerGroupSet(NAMESPACE, LASTING, f"{LASTING}.>"),
+    ConsumerGroupFollow(NAMESPACE, LASTING),
+    TopicSubscribe(NAMESPACE, ">"),
+    TopicListen(NAMESPACE, ">"),
+    ServiceWatch(NAMESPACE),
+    Watch(b"\0", b"\0"),
+)
+"""They open the streams that stay open throughout, and see every name."""
 NAME_FIELDS: Final = ("name", "topic", "pattern", "service", "instance", "user", "role", "text")
 """The fields that get the new name of a round."""
 

@@ -82,6 +82,11 @@ class ProductionMember:
         yield node.machine.removed
 
 
+def table_of(member: ProductionMember) -> dict[str, Any]:
+    """Return the request types that a member serves, by tag."""
+    return {kind.__struct_config__.tag: kind for kind in member.app.state.dispatcher.operations}
+
+
 @asynccontextmanager
 async def production_member(folder: Path) -> AsyncIterator[ProductionMember]:
     """Run a member in the current event loop."""

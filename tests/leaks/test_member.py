@@ -6,33 +6,20 @@ import asyncio
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import traces
-from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, ConsumerGroupSet
-from coordinator_sdk.protocol.kv import Compact, Put, Watch
-from coordinator_sdk.protocol.services import ServiceWatch
+from coordinator_sdk.protocol.kv import Compact, Put
 from coordinator_sdk.protocol.sessions import SessionOpen
-from coordinator_sdk.protocol.signals import TopicListen
-from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish, TopicSubscribe
+from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
 from tests.leaks.batches import SIZES, assert_stops_growing, repeat
 from tests.leaks.census import Census
 from tests.leaks.connection import connected
-from tests.leaks.cycles import CYCLES, LASTING, NAMESPACE, NOT_REPEATED, Cycle, Round
-from tests.leaks.member import DAY_MS, ProductionMember, production_member
+from tests.leaks.cycles import CYCLES, NAMESPACE, NOT_REPEATED, OBSERVERS, Cycle, Round
+from tests.leaks.member import DAY_MS, ProductionMember, production_member, table_of
 
-OBSERVERS = (
-    ConsumerGroupSet(NAMESPACE, LASTING, f"{LASTING}.>"),
-    ConsumerGroupFollow(NAMESPACE, LASTING),
-    TopicSubscribe(NAMESPACE, ">"),
-    TopicListen(NAMESPACE, ">"),
-    ServiceWatch(NAMESPACE),
-    Watch(b"\0", b"\0"),
-)
-"""They open the streams that stay open throughout, and see every name."""
 RETAINED_MAX = 1000
 """Most rounds before time passes; the cluster retains no more discovery tokens than this."""
 
@@ -41,11 +28,6 @@ RETAINED_MAX = 1000
 async def member(tmp_path: Path) -> AsyncIterator[ProductionMember]:
     async with production_member(tmp_path) as running:
         yield running
-
-
-def table_of(member: ProductionMember) -> dict[str, Any]:
-    """Return the request types that a member serves, by tag."""
-    return {kind.__struct_config__.tag: kind for kind in member.app.state.dispatcher.operations}
 
 
 def family_of(tag: str) -> str:

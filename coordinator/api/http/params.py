@@ -81,7 +81,7 @@ class ParamsReader:
         try:
             body = self.model(kind).model_validate(params)
         except ValidationError as error:
-            problem = error.errors(include_url=False, include_input=False)[0]
+            problem = error.errors(include_url=False, include_context=False, include_input=False)[0]
             raise invalid_field(problem["loc"], problem["msg"], "params") from None
         request = struct_of(kind, body)
         if isinstance(request, TopicCreate) and request.retention is not None:

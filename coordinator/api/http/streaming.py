@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Union
 import msgspec
 from fastapi import Request, Response
 from msgspec import Struct
-from starlette.responses import StreamingResponse
 
 from coordinator.api.connection import Connection
 from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.credentials import caller_of, request_credential, tls_of
+from coordinator.api.http.streamed_response import StreamedResponse
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
 from coordinator.api.limits.untrusted import untrusted_account
@@ -207,7 +207,7 @@ async def answer_stream(
         stream.end()
         raise
     as_lines = LINES_TYPE in request.headers.get("accept", "")
-    return StreamingResponse(
+    return StreamedResponse(
         _response_body(serving, stream, position, as_lines),
         media_type=LINES_TYPE if as_lines else EVENTS_TYPE,
         headers={"cache-control": "no-store", "x-accel-buffering": "no"},

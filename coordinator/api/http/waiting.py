@@ -73,6 +73,7 @@ class Wait(HttpStream):
         """Cancel the streams, and stop watching the session."""
         if self._session_end is not None:
             self._session_end.cancel()
+            self._session_end = None  # It refers to this object.
         super().end()
 
     def check(self) -> None:

@@ -249,7 +249,10 @@ class Authenticator:
         self._limiter.track(attempt, verification)
         # The verification outlives a client that leaves, or a correct login would count as failed.
         await asyncio.wait([verification])
-        return verification.result()
+        try:
+            return verification.result()
+        finally:
+            del verification  # It holds the error, whose traceback holds this frame.
 
     async def _decide(self, attempt: LoginAttempt, user: str, password: str, origin: str) -> int:
         """Verify the password of an admitted attempt, and record the result."""

@@ -87,15 +87,16 @@ class Dialer:
             self._contexts[options.verify] = await asyncio.to_thread(tls_context, options.verify)
         tls = self._contexts[options.verify] if options.tls else None
         name = options.server_name or instance.address
-        failure = OSError(f"{instance.address} does not resolve to an IP address")
-        for address in map(unmapped, await self._addresses(instance)):
+        addresses = await self._addresses(instance)
+        for number, address in enumerate(map(unmapped, addresses), 1):
             try:
                 if refusal := self._networks.refusal(address):
                     raise PermissionError(refusal)
                 return await stack.enter_async_context(connected(address, instance.port, tls, name))
-            except OSError as error:
-                failure = error
-        raise failure
+            except OSError:
+                if number == len(addresses):
+                    raise
+        raise OSError(f"{instance.address} does not resolve to an IP address")
 
     async def _addresses(self, instance: Instance) -> list[str]:
         try:

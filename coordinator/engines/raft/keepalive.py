@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
@@ -79,25 +80,31 @@ class Keepalive:
         Grants and expiries of an earlier leader may not be applied yet. Until they are, no lease is
         renewed or reported as unknown.
         """
+        answer = partial(self._answer, leases, done, ttl_only=ttl_only, is_last=ttl_only)
+        self._replica.read(answer, applied=ttl_only)
+
+    def _answer(
+        self,
+        leases: list[int],
+        done: OnLeaseTimes,
+        error: CoordinatorError | None,
+        *,
+        ttl_only: bool,
+        is_last: bool,
+    ) -> None:
         replica = self._replica
-
-        def answer(error: CoordinatorError | None, *, is_last: bool) -> None:
-            if error is not None:
-                done(error)
-            elif not replica.is_leader:
-                done(no_leader())
-            elif replica.machine.term == replica.standing.term:
-                clock, now_ms = replica.clock, replica.now_ms
-                measure = clock.remaining_ms if ttl_only else clock.renew
-                left = [measure(lease, now_ms) for lease in leases]
-                if is_last or min(left, default=1) > 0:
-                    done(left)
-                else:  # A lease looks unknown, but its grant may just not be applied yet.
-                    replica.read(lambda error: answer(error, is_last=True))
-            else:
-                replica.read(lambda error: answer(error, is_last=True))
-
-        replica.read(lambda error: answer(error, is_last=ttl_only), applied=ttl_only)
+        if error is not None or not replica.is_leader:
+            done(error or no_leader())
+            return
+        if replica.machine.term == replica.standing.term:
+            clock, now_ms = replica.clock, replica.now_ms
+            measure = clock.remaining_ms if ttl_only else clock.renew
+            left = [measure(lease, now_ms) for lease in leases]
+            if is_last or min(left, default=1) > 0:
+                done(left)
+                return
+        # A lease may look unknown only because its grant is not applied yet.
+        replica.read(partial(self._answer, leases, done, ttl_only=ttl_only, is_last=True))
 
     def dispatch(self) -> None:
         """Send the queued requests, if there is a leader."""

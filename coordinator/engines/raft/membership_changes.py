@@ -143,7 +143,7 @@ class Membership:
                 authorize_command(machine, proposal)
             membership.check(machine, proposal.body)
         except NotApplied as error:
-            return error
+            return error.with_traceback(None)  # Its frames would form a cycle with the caller.
         return None
 
     def _leader_refusal(self, body: Any) -> CoordinatorError | None:
@@ -157,7 +157,7 @@ class Membership:
             elif type(body) is MemberPromote:
                 self._check_promote(machine, body.member)
         except NotApplied as error:
-            return error
+            return error.with_traceback(None)  # Its frames would form a cycle with the caller.
         return None
 
     def _was_applied(self, proposal: Proposal) -> bool:

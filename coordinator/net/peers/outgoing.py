@@ -148,7 +148,7 @@ class OutgoingLink:
         self._reported: list[str] = []
         """The latest reasons for refusals, one for each URL."""
         self._is_stopped = False
-        self._task = asyncio.get_running_loop().create_task(self._maintain())
+        self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(log_failure)
 
     def nudge(self) -> None:
@@ -171,6 +171,11 @@ class OutgoingLink:
             self._connection.close()
         self._task.cancel()
         return self._task
+
+    async def _run(self) -> None:
+        # A task that ends as cancelled keeps its frames, which refer to this object.
+        with contextlib.suppress(asyncio.CancelledError):
+            await self._maintain()
 
     async def _maintain(self) -> None:
         loop = asyncio.get_running_loop()

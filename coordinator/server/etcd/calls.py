@@ -16,6 +16,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.connection import Responder
+from coordinator.api.tracebacks import drop_tracebacks
 from coordinator.net.grpc.classes import HeaderMessage, Message, Method
 from coordinator.server.etcd.call_metrics import CallMetrics
 from coordinator.server.etcd.errors import StatusError, etcd_error, status_of
@@ -199,7 +200,9 @@ def status_for(error: BaseException, path: str) -> StatusError:
     """Translate an exception to the status of a call, and log unexpected ones."""
     if not isinstance(error, StatusError | CoordinatorError):
         logger.error("unexpected error in a call of etcd's API: %r", error, exc_info=error)
-    return status_of(error, path)
+    status = status_of(error, path)
+    drop_tracebacks(error)
+    return status
 
 
 def require_leader(node: Node) -> None:

@@ -58,7 +58,7 @@ class GatewayCall(Call):
     """A call of the JSON gateway: queues the service's responses until the client takes them.
 
     Attributes:
-        handler: The service's side of a streaming call, once `open_stream` has made it.
+        handler: The service's side of a streaming call, from `open_stream` until `close`.
         payloads: Encoded responses that the client has not taken yet.
         is_over: Whether the call has its status; queued responses are still sent.
         error: That status, unless it is OK.
@@ -209,8 +209,10 @@ class GatewayCall(Call):
             self._record_end(Code.CANCELLED)
         for task in list(self._tasks):
             task.cancel()
-        if self.handler is not None:
-            self.handler.cancelled()
+        handler, self.handler = self.handler, None  # It refers to this object.
+        if handler is not None:
+            handler.cancelled()
+        self._deferred.clear()
 
     def _record_end(self, code: Code) -> None:
         """Count the call's status in the metrics, and release what `hold_large` has charged."""

@@ -263,7 +263,7 @@ class HttpAdapter(HttpToolsProtocol, ABC):
     def _stop_parser(self, error: CoordinatorError, status: int | None = None) -> NoReturn:
         """Refuse the request from a parser callback; `_parse` then sends the error."""
         self._refusal = error, status
-        raise error
+        raise ValueError(error.message)  # The stored error would form a cycle with its traceback.
 
     def _refuse(self, error: CoordinatorError, status: int | None = None) -> None:
         """Answer with an error if no answer has begun, and close the connection."""

@@ -9,6 +9,7 @@ from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIO
 
 from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
+from coordinator.server.websocket.handshake import free_core
 
 if TYPE_CHECKING:
     from uvicorn.config import Config as UvicornConfig
@@ -46,6 +47,7 @@ class ApplicationSocket(WebSocketsSansIOProtocol):
         self._hold(0)
         self._slot.leave()
         super().connection_lost(exc)
+        free_core(self.conn)
 
     def data_received(self, data: bytes) -> None:
         """Receive bytes, and count those of an incomplete message."""

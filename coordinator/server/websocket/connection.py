@@ -38,6 +38,7 @@ from coordinator.api.login.authentication import final_error
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.retries import retry_error
+from coordinator.api.tracebacks import drop_tracebacks
 from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, SHARE
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
 from coordinator.server.websocket.backlog import CREDENTIALS, Backlog, Message
@@ -622,6 +623,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         except InvalidRequest as error:
             self._items.append(self.codec.encode_closing(error))
             self._fail_core(CloseCode.INVALID_DATA, error.message)
+            drop_tracebacks(error)
             return
         self._decoded += len(requests) + len(failures) or 1
         self._accounts.count(self.caller.origin, len(requests))

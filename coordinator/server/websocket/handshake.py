@@ -14,6 +14,7 @@ from websockets.server import ServerProtocol
 
 from coordinator.api.http.credentials import CHALLENGE, credential_of
 from coordinator.api.http.targets import check_parameters
+from coordinator.api.tracebacks import drop_tracebacks
 from coordinator_sdk.errors import CoordinatorError, NotFound
 from coordinator_sdk.protocol.codec import CODECS
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED, WEBSOCKET_PATH, Header
@@ -40,6 +41,9 @@ def new_core(message_bytes: int) -> ServerProtocol:
 def free_core(core: ServerProtocol) -> None:
     """Break the reference cycles of a protocol object that receives no more data."""
     core.parser.close()
+    for error in (core.handshake_exc, core.parser_exc):
+        if error is not None:
+            drop_tracebacks(error)
     vars(core).pop("select_subprotocol", None)
 
 
