@@ -25,7 +25,7 @@ CHECK_MS: Final = 20_000
 SPARE_BLOCKS_MIN: Final = 250_000
 SPARE_SHARE: Final = 0.25
 """The heap may grow by this share, or by `SPARE_BLOCKS_MIN` if that is more."""
-BLOCKS_PER_RECORD_MAX: Final = 40
+BLOCKS_PER_RECORD_MAX: Final = 64
 """The most blocks that a new record accounts for, with its indexes and timers."""
 PAUSE_MS_PER_BLOCK: Final = 0.000_15
 """A cautious estimate of the time that a full collection takes."""
