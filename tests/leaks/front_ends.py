@@ -228,8 +228,9 @@ class Http(Positional):
         self._idle: list[Raw] = []
 
     async def _exchange(self, data: bytes) -> Answer:
-        raw = self._idle.pop() if self._idle else None
-        raw = raw or await self.stack.enter_async_context(self.target.http())
+        if not self._idle:
+            self._idle.append(await self.stack.enter_async_context(self.target.http()))
+        raw = self._idle.pop()
         raw.send(data)
         answer = await raw.answer()
         if "transfer-encoding" in answer.headers:

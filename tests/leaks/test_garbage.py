@@ -232,20 +232,20 @@ async def etcd(call: Callable[[Target, str, Any, str], Awaitable[None]], target:
     """Call each of etcd's methods with and without permission, and hang up on those that wait."""
 
     async def attempt(path: str, name: str, token: str) -> None:
-        lease = (await round.do("leases.grant", ttl_ms=DAY_MS)).lease
+        lease = (await setup.do("leases.grant", ttl_ms=DAY_MS)).lease
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_SECONDS if _may_wait(path) else None):
                 await call(target, path, _message(path, name, lease), token)
 
-    round = await _new_round(target)
+    setup = await _new_round(target)
     for path in METHODS:
         if call is _over_grpc or _may_wait(path):  # All front ends refuse in the same services.
-            await attempt(path, round.name, target.stranger_token)
+            await attempt(path, setup.name, target.stranger_token)
         if path != DISABLE:
-            await attempt(path, round.name, target.token)
+            await attempt(path, setup.name, target.token)
     for path in WAITING_METHODS:
-        await attempt(path, round.name, target.token)
-    await attempt("/etcdserverpb.Watch/Watch", round.name, "wrong")
+        await attempt(path, setup.name, target.token)
+    await attempt("/etcdserverpb.Watch/Watch", setup.name, "wrong")
 
 
 WORK: dict[str, Callable[[Target], Awaitable[None]]] = {

@@ -75,7 +75,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._purge_size = PURGE_TIMERS_MIN
         self.set_exception_handler(_ignore)
 
-    get_debug = staticmethod(bool)  # type: ignore[assignment]  # Every new future asks.
+    get_debug = staticmethod(bool)  # Every new future asks.
 
     def time(self) -> float:
         """Give the virtual time in seconds."""

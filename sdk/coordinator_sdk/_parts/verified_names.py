@@ -37,5 +37,6 @@ def require_verified_name(request: Any) -> None:
     if name and request.url.scheme == "https":
         host = _NamedHost(request.url.raw_host)
         host.name = name
-        request.url = _with_host_attribute(type(request.url))(request.url)
+        url_class: type = type(request.url)
+        request.url = _with_host_attribute(url_class)(request.url)
         request.url.raw_host = host
