@@ -26,6 +26,7 @@ INTRODUCTION: Final = """\
 This page summarizes the client and its calls for [services](services.md), [locks](locks.md),
 [elections](elections.md) and [topics](topics.md). The signatures are those of the asyncio client,
 `coordinator_sdk.Client`. With `coordinator_sdk.sync.Client`, omit `await` and `async`.
+Only that client has [`services.adapter()`](../howto/call-by-name.md#with-requests).
 A `Duration` is a number of seconds or a `timedelta`.
 
 For the full description of a call, follow the link to its source or use Python's `help()`. The

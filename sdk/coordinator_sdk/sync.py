@@ -641,7 +641,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         """
         from ._by_name.requests_adapter import ServiceAdapter
 
-        if not isinstance(pool_maxsize, int) or pool_maxsize < 1:
+        if type(pool_maxsize) is not int or pool_maxsize < 1:
             raise InvalidRequest(
                 f"pool_maxsize: expected a whole number from 1, got {pool_maxsize!r}",
                 field="pool_maxsize",

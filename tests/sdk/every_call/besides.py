@@ -17,6 +17,7 @@ from coordinator_sdk.telemetry import OpenTelemetry, Prometheus
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    import requests
     from sqlalchemy import MetaData
     from sqlalchemy.orm import Session
 
@@ -248,6 +249,12 @@ async def call(
     show(await transport.handle_async_request(request), threads.handle_request(request))
     await transport.aclose()
     threads.close()
+
+
+def mount(client: sync.Client, http: requests.Session) -> None:
+    services = client.services
+    http.mount("http://", services.adapter(zone="a", disk=Path("a"), tags=["a"], version="a"))
+    http.mount("https://", services.adapter(keep_expired=0, pool_maxsize=1))
 
 
 async def send_outbox(term: sdk.Leadership) -> None:
