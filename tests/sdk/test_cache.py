@@ -381,7 +381,7 @@ async def test_a_copy_is_saved_less_often_the_larger_it_is(
         return stored[0].revision
 
     async with Client(url(member)) as client:
-        await client.kv.put("large/blob", bytes(20 * cache.DISK_RATE))
+        await client.kv.put("large/blob", bytes(20 * cache._DISK_RATE))
         async with client.cache("large/", disk=tmp_path) as near:
             first = await saved_after("elsewhere")
             skipped = 21

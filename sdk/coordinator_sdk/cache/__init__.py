@@ -57,7 +57,7 @@ DISK_OPEN_SECONDS: Final = 1.0
 """How long `Cache.open` waits for the cluster if there is a copy on disk."""
 STORE_SECONDS: Final = 30.0
 """How often an unchanged copy is written to disk again, to refresh its age."""
-DISK_RATE: Final = 8_000
+_DISK_RATE: Final = 8_000
 """Bytes per second that a copy writes on average. The file is always written whole, so a large copy
 is saved less often, and the cost of a change does not grow with the size."""
 CATCH_UP_SECONDS: Final = 0.2
@@ -642,7 +642,7 @@ class Cache(WarnsIfUnused):
                 self._retain_seconds,
             )
         try:
-            self._next_store_at = at + await run_in_thread(self._file.write, stored) / DISK_RATE
+            self._next_store_at = at + await run_in_thread(self._file.write, stored) / _DISK_RATE
         except (OSError, ValueError) as error:
             if not self._stored_at:  # Warn only on the first attempt.
                 _log.warning("the local copy cannot be saved in %s: %s", self._file.path, error)
