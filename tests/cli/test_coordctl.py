@@ -536,9 +536,7 @@ def test_an_instance_lives_as_long_as_its_command(ctl: Ctl) -> None:
     """service register with a command returns its exit code and deregisters."""
     done = ctl.run("service", "register", "short", "h:1", "--", *PYTHON, "raise SystemExit(4)")
     assert done.returncode == 4
-    shown = ctl.run("service", "show", "short")
-    assert (shown.returncode, shown.stdout.count("\n")) == (0, 1)
-    assert "coordctl service ls" in shown.stderr
+    assert ctl.ok("service", "show", "short").count("\n") == 1
 
 
 def test_retention_rule_commands(ctl: Ctl) -> None:

@@ -168,11 +168,6 @@ async def show(context: Context) -> None:
             for instance in instances
         ]
         tables.show(context, TITLES, rows, instances)
-        if not instances and not context.is_json:
-            output.notify(
-                f"service {output.clean(name)} has no instances; "
-                "`coordctl service ls` lists the services that do"
-            )
 
 
 def address(instance: Instance) -> str:
