@@ -214,9 +214,9 @@ soak: $(DEV_STAMP) ## Run many simulator seeds and print a summary: SEEDS=100 FR
 mutants: $(DEV_STAMP) ## Check that the simulator detects each mutation: SEEDS=100 NAME="lose rows"
 	@$(BIN)/python -m tests.simulation --seeds $(if $(SEEDS),$(SEEDS),100) --mutants $(if $(NAME),"$(NAME)")
 
-.PHONY: raft-referee
-raft-referee: $(DEV_STAMP) ## Compare the Raft core with recorded transcripts: DIR=
-	@$(BIN)/python -m tests.raft.referee $(DIR)
+.PHONY: raft-check
+raft-check: $(DEV_STAMP) ## Search for schedules that break the Raft core: SEEDS=200 FROM=0 SIZE=small CORES=current
+	@$(BIN)/python -m tests.raft.checker --seeds $(or $(SEEDS),200) --first-seed $(or $(FROM),0) --exhaustive $(or $(SIZE),small) --cores $(or $(CORES),current) $(ARGS)
 
 ##@ Maintenance
 

@@ -208,7 +208,7 @@ class _TestedNode(Node):
         """Start a campaign now, if there is another voter."""
         booted = self._booted
         if isinstance(booted, Booted) and hasattr(self, "_loop") and self.cluster.has_successor:
-            booted.order.raw.campaign()
+            booted.order.core.campaign()
             self._loop.schedule()
 
     async def expire(self, leases: Sequence[int]) -> list[int]:

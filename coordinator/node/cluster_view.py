@@ -33,7 +33,8 @@ if TYPE_CHECKING:
     from coordinator.node.faults.serving import ServingState
     from coordinator.node.faults.stall import Progress
     from coordinator.node.opened import OpenedMember
-    from coordinator.replica.effects import Append, Proposal
+    from coordinator.raft import Append
+    from coordinator.replica.effects import Proposal
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError
     from coordinator_sdk.protocol.cluster import MemberInfo

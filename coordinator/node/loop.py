@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from coordinator.node.cluster_view import ClusterView
     from coordinator.node.environment import Environment
     from coordinator.node.persistence import Persistence
-    from coordinator.replica.effects import Append
+    from coordinator.raft import Append
     from coordinator.replica.replica import Replica
     from coordinator.storage.errors import StorageError
     from coordinator.storage.wal import LogWriter
@@ -43,7 +43,6 @@ INLINE_ENTRIES_MAX = 16
 INLINE_BYTES_MAX = 256 << 10
 """The same in bytes: writing more would hold up the loop even on a fast disk."""
 _data_of = attrgetter("data")
-_entries_of = attrgetter("entries")
 
 
 class TurnLoop:
@@ -227,10 +226,7 @@ class TurnLoop:
             for append in effects.appends:
                 self._write(append)
             if effects.appends and not self._writes and replica.has_work:
-                # The leader waits for the acknowledgement of entries, but not of a commit notice.
-                has_entries = any(map(_entries_of, effects.appends))
-                if has_entries or not replica.has_committed:
-                    continue
+                continue  # The write is durable already: acknowledge or commit it before applying.
             if not replica.has_committed:
                 return
             if self._apply():
@@ -255,21 +251,19 @@ class TurnLoop:
         return more
 
     def _write(self, append: Append) -> None:
-        """Hand one append to the log; those that need no sync only keep their place."""
+        """Hand one append to the log."""
         if append.snapshot is not None:
             self._write_snapshot(append)
             return
-        needs_disk = bool(append.entries) or append.must_sync
-        if not self._writes and (not needs_disk or self._write_now(append)):
+        if not self._writes and self._write_now(append):
             self._replica.order.persisted(append)
             return
-        durable_flag = [not needs_disk]
+        durable_flag = [False]
         self._writes.append((append, durable_flag))
-        if needs_disk:
-            batch = LogBatch(None, append.entries, append.hard_state)
-            # On a full disk only essential commands are proposed; they may use reserved space.
-            reserve = self._persistence.is_disk_full
-            self._log.submit(batch, partial(self._written, durable_flag), reserve=reserve)
+        batch = LogBatch(None, append.entries, append.hard_state)
+        # On a full disk only essential commands are proposed; they may use reserved space.
+        reserve = self._persistence.is_disk_full
+        self._log.submit(batch, partial(self._written, durable_flag), reserve=reserve)
 
     def _write_now(self, append: Append) -> bool:
         """Make a few entries durable in this thread, if the disk is quick enough for that."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from coordinator.node.environment import DiskDirectory
-from coordinator.replica.log import ReplicaLog
+from coordinator.raft import Log
 from coordinator.replica.replica import Replica
 from coordinator.state.machine.machine import Machine
 from coordinator.storage.identity import MemberIdentity
@@ -30,7 +30,7 @@ class OpenedMember:
     machine: Machine
     replica: Replica
     log: LogWriter | None
-    recent_log: ReplicaLog | None
+    recent_log: Log | None
 
     def facts(self) -> dict[str, object]:
         """Return metadata of the engine, to be stored with that of the state machine."""

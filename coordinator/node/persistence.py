@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from coordinator.node.opened import OpenedMember
-    from coordinator.replica.log import ReplicaLog
+    from coordinator.raft import Log
     from coordinator.state.machine.machine import Machine
     from coordinator.storage.backup import BackupStatus
     from coordinator.storage.wal import LogWriter
@@ -188,7 +188,7 @@ class Persistence:
         if self._recent_log is not None and self._log is not None:
             self._maybe_cut(self._log, self._recent_log, durable_index)
 
-    def _maybe_cut(self, log: LogWriter, recent: ReplicaLog, durable_index: int) -> None:
+    def _maybe_cut(self, log: LogWriter, recent: Log, durable_index: int) -> None:
         """Cut the log if it has grown enough since the last check, or there are no followers."""
         self._count_entries(recent)
         new_entries = durable_index - self._cut_checked_index
@@ -198,36 +198,33 @@ class Persistence:
             self._grown_bytes = 0
             self._cut(log, recent, durable_index)
 
-    def _count_entries(self, recent: ReplicaLog) -> None:
-        last = recent.last_index()
-        first = max(self._counted_index + 1, recent.first_index())
-        if first <= last:
-            self._grown_bytes += _entries_bytes(recent.entries(first, last + 1))
-        self._counted_index = last
+    def _count_entries(self, recent: Log) -> None:
+        counted = max(self._counted_index, recent.base_index)
+        self._grown_bytes += _entries_bytes(recent.entries_after(counted))
+        self._counted_index = recent.last_index
 
-    def _cut(self, log: LogWriter, recent: ReplicaLog, durable_index: int) -> None:
+    def _cut(self, log: LogWriter, recent: Log, durable_index: int) -> None:
         """Drop the entries that neither a restart nor a slow follower will need.
 
         Entries that the database does not hold durably are never dropped. Pinned ones are dropped
         only beyond `PINNED_BYTES_MAX`; the member that needed them then gets another snapshot.
         """
-        first = recent.first_index()
-        entries = recent.entries(first, recent.last_index() + 1)
+        entries = recent.entries_after(recent.base_index)
         # Keep some entries for slow followers, if there are any, but within the size limit.
         kept = self._entries_kept if self._has_followers else 0
         cut = max(durable_index - kept, _surplus_end(entries, LOG_BYTES_MAX))
         if self._pins:
             cut = min((cut, *self._pins.values()))
             cut = max(cut, _surplus_end(entries, PINNED_BYTES_MAX))
-        cut = min(cut, durable_index)
-        if cut >= first:
+        cut = min(cut, durable_index, recent.durable)
+        if cut > recent.base_index:
             log.cut(cut)
-            recent.compact(cut)
+            recent.trim(cut)
 
     @property
     def _has_followers(self) -> bool:
         conf = self._machine.conf_state
-        return len({*conf.voters, *conf.voters_outgoing, *conf.learners}) > 1
+        return len(conf.voters) + len(conf.learners) > 1
 
     def pin(self, holder: Hashable, index: int) -> None:
         """Keep the entries above ``index`` in the log; replaces what the holder pinned before."""

@@ -1,443 +1,562 @@
-"""The state of one member, its transitions between roles, and `step`, which every message passes.
+"""One member of a Raft group: its term, its vote, and the changes between its roles (§3.3)."""
 
-Each role's message handlers are in the file of that role; `dispatch` puts them into one table, by
-role and message type. This file has what they share: sending, appending, the timers, and the rule
-that a higher term always wins (Raft thesis §3.3).
-"""
+from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.raft.config import RaftConfig
-from coordinator.raft.errors import InvariantBroken, ProposalDropped
-from coordinator.raft.log import RaftLog
-from coordinator.raft.messages import (
-    IS_FROM_LEADER,
-    IS_TERMLESS,
-    IS_VOTE,
-    NO_LIMIT,
-    NO_ONE,
-    TRANSFER_CONTEXT,
-    WAITS_FOR_APPEND,
-    payloads_size,
-)
-from coordinator.raft.progress import FollowerProgress
-from coordinator.raft.read_index import ReadOnly
-from coordinator.raft.ready import ReadState, SoftState, StateType
-from coordinator.raft.tracker import ProgressTracker
-from coordinator.wire.raft import (
-    Entry,
-    HardState,
-    Message,
-    MessageType,
-    Snapshot,
-    conf_change_entry,
-)
+from msgspec import Struct
 
-Handler = Callable[["Raft", Message], None]
-HandlerTable = tuple[tuple[Handler | None, ...], ...]
-"""By `StateType`, then by `MessageType`: what to do, or None to ignore the message."""
+from coordinator.raft.election import Election
+from coordinator.raft.follower import Follower
+from coordinator.raft.leader import Leader
+from coordinator.raft.log import Append
+from coordinator.raft.quorum import is_majority
+from coordinator.wire.raft import TRANSFER_CONTEXT, Entry, EntryType, Message, MessageType
 
-FOLLOWER = StateType.FOLLOWER
-CANDIDATE = StateType.CANDIDATE
-LEADER = StateType.LEADER
-PRE_CANDIDATE = StateType.PRE_CANDIDATE
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
-MSG_APP_RESP = MessageType.MSG_APP_RESP
+    from coordinator.raft.log import Log
+    from coordinator.wire.raft import ConfState, HardState
+
+# Looking up a member of an enum is slow, and these are needed for every write.
+_APPEND: Final = MessageType.MSG_APP
+_APPEND_ANSWER: Final = MessageType.MSG_APP_RESP
+_COMMAND: Final = EntryType.NORMAL
 
 
-class Raft:
-    """One member of a group. Built by `dispatch.start`, driven by `RawNode`."""
+class Role(StrEnum):
+    """What a member is doing."""
 
-    __slots__ = (
-        "_row",
-        "_table",
-        "check_quorum",
-        "config",
-        "election_elapsed",
-        "election_timeout",
-        "heartbeat_elapsed",
-        "id",
-        "is_alone",
-        "is_barred",
-        "is_learner",
-        "lead",
-        "lead_transferee",
-        "log",
-        "logger",
-        "max_msg_size",
-        "max_uncommitted_size",
-        "msgs",
-        "msgs_after_append",
-        "pending_conf_index",
-        "pending_reads",
-        "randomized_election_timeout",
-        "read_only",
-        "read_states",
-        "state",
-        "term",
-        "tracker",
-        "uncommitted_size",
-        "vote",
-    )
+    FOLLOWER = "follower"
+    LEARNER = "learner"
+    PRE_CANDIDATE = "pre_candidate"
+    CANDIDATE = "candidate"
+    LEADER = "leader"
 
-    def __init__(self, config: RaftConfig, table: HandlerTable) -> None:
-        """Start as a follower that knows its log and nobody else; `dispatch.start` does the rest.
 
-        Args:
-            config: The settings, already validated.
-            table: What to do with each message in each role.
+class Output(Struct, gc=False):
+    """What the caller must do after a series of events.
+
+    Attributes:
+        messages: Send these. A MSG_SNAP asks for a transfer of the state; see `finish_snapshot`.
+        append: Write this after all earlier writes, and then call `persisted`.
+        committed: Apply these after all earlier entries, and then call `mark_applied`.
+        reads: The context and the read index of each `read` that has been answered.
+        timer_ms: Call `fire_timer` after this delay, instead of when it was last requested.
+    """
+
+    messages: list[Message]
+    append: Append | None
+    committed: list[Entry]
+    reads: list[tuple[bytes, int]]
+    timer_ms: int | None
+
+
+class RaftCore:
+    """One member of a Raft group. It starts as a follower without a leader.
+
+    Args:
+        member: This member's id.
+        log: The stored log.
+        hard_state: The stored term and vote (S21).
+        configuration: The voters and learners as of the log's applied index.
+        timeout_ticks: The election timeout. A leader sends heartbeats on every tick.
+        random: Returns a number from 0 to 1.
+
+    Attributes:
+        id: This member's id. Like all attributes, it is read-only for callers.
+        term: The current term.
+        vote: The member that this one voted for in that term; 0 for none.
+        lead: The leader, if it was heard from within an election timeout; otherwise 0.
+        is_leader: Whether this member leads. It may have been deposed without knowing it yet.
+        is_term_durable: Whether the term and the vote are on disk.
+        configuration: The voters and learners.
+        has_output: Whether `take_output` may have something to return.
+    """
+
+    def __init__(
+        self,
+        member: int,
+        log: Log,
+        hard_state: HardState,
+        configuration: ConfState,
+        *,
+        timeout_ticks: int,
+        random: Callable[[], float],
+    ) -> None:
+        self.id = member
+        self.term = hard_state.term
+        self.vote = hard_state.vote
+        self.lead = 0
+        self.is_leader = False
+        self.is_term_durable = True
+        self.configuration = configuration
+        self.has_output = True
+        self._log = log
+        self._timeout_ticks = timeout_ticks
+        self._election = Election(timeout_ticks, random)
+        self._leader: Leader | None = None
+        self._follower: Follower | None = None
+        self._may_campaign = True
+        self._messages: list[Message] = []
+        self._held: list[Message] = []
+        """Votes and requests for votes, which wait until the term and the vote are durable."""
+        self._reads: list[tuple[bytes, int]] = []
+
+    # Status.
+
+    @property
+    def role(self) -> Role:
+        """What this member is doing."""
+        if self.is_leader:
+            return Role.LEADER
+        if self._election.votes is not None:
+            return Role.CANDIDATE
+        if self._election.pre_votes is not None:
+            return Role.PRE_CANDIDATE
+        return Role.LEARNER if self.id in self.configuration.learners else Role.FOLLOWER
+
+    @property
+    def last_index(self) -> int:
+        """The index of the last entry, durable or not."""
+        return self._log.last_index
+
+    @property
+    def committed(self) -> int:
+        """The commit index, as far as it is known here."""
+        return self._log.committed
+
+    @property
+    def applicable(self) -> int:
+        """The last index that the state machine may contain (S20).
+
+        After a crash, the stored state counts as committed. It must agree with the stored log, and
+        every leader of the stored term or a later one must have its entries.
         """
-        self._table = table
-        self._row = table[FOLLOWER]  # The handlers of the current role.
-        self.config = config
-        self.id = config.id
-        self.logger = config.logger
-        # At least 1: zero would hand out nothing, one hands out one entry at a time.
-        self.log = RaftLog(
-            config.storage, config.max_committed_size_per_ready or config.max_size_per_msg or 1
-        )
-        self.tracker = ProgressTracker(config.max_inflight_msgs, config.max_inflight_bytes)
-        self.state = FOLLOWER
-        self.term = 0
-        self.vote = NO_ONE
-        self.lead = NO_ONE
-        self.is_learner = False
-        self.is_alone = False
-        """Whether this member votes, and there is no other member."""
-        self.is_barred = False
-        """Whether this member must not lead, though it stores entries and votes."""
-        self.check_quorum = config.check_quorum
-        self.max_msg_size = config.max_size_per_msg
-        self.max_uncommitted_size = config.max_uncommitted_size or NO_LIMIT
+        log = self._log
+        return min(log.committed, log.durable) if self.is_term_durable else log.applied
 
-        # Ticks since the last election timeout of a leader or candidate, or since a follower
-        # heard from its leader; and since the last heartbeat of a leader.
-        self.election_elapsed = 0
-        self.heartbeat_elapsed = 0
-        self.election_timeout = config.election_tick
-        self.randomized_election_timeout = 0
+    @property
+    def successor(self) -> int:
+        """The member to which this leader is transferring leadership; 0 for none."""
+        return self._leader.successor if self._leader else 0
 
-        # `msgs` may be sent at once. `msgs_after_append` must wait until all state handed to
-        # storage so far, or along with them, is durable; only they may be addressed to this member
-        # itself.
-        self.msgs: list[Message] = []
-        self.msgs_after_append: list[Message] = []
-        self.read_states: list[ReadState] = []
+    @property
+    def awaits_change(self) -> bool:
+        """Whether this member leads, but must apply more entries before it proposes a change."""
+        return self._leader is not None and not self._leader.accepts_change
 
-        # Whom leadership is being transferred to, if anyone (Raft thesis §3.10).
-        self.lead_transferee = NO_ONE
-        # No configuration change may be proposed until this index has been applied: it is at or
-        # after the one pending, if any.
-        self.pending_conf_index = 0
-        # Estimate of the payload in the uncommitted tail, in bytes. Only kept by a leader, and
-        # only if there is a limit.
-        self.uncommitted_size = 0
-        self.read_only = ReadOnly(config.read_only_option, config.max_pending_reads)
-        # Reads that came in before this leader has committed an entry of its term.
-        self.pending_reads: list[Message] = []
+    def match_of(self, member: int) -> int | None:
+        """Return how much of this leader's log a member has stored; None if that is not tracked."""
+        if self._leader is None:
+            return None
+        if member == self.id:
+            return self._log.durable
+        follower = self._leader.followers.get(member)
+        return follower.match if follower else None
 
-    # Queries.
+    def is_streaming_to(self, member: int) -> bool:
+        """Return whether a member has confirmed its position, and gets new entries as they come."""
+        follower = self._leader.followers.get(member) if self._leader else None
+        return follower is not None and follower.match > 0 and not follower.is_searching
 
-    def soft_state(self) -> SoftState:
-        """Return role and leader."""
-        return SoftState(self.lead, self.state)
+    # Output, and its completion.
 
-    def hard_state(self) -> HardState:
-        """Return the state that must be durable."""
-        return HardState(self.term, self.vote, self.log.committed)
+    def take_output(self) -> Output:
+        """Return the combined effect of all events since the last call."""
+        self.has_output = False
+        log, messages, reads = self._log, self._messages, self._reads
+        self._messages, self._reads = [], []
+        if self._leader is not None:
+            self._leader.collect(messages, reads)
+        elif (follower := self._follower) is not None and self.is_term_durable:
+            # Without a stored term, a crash would let an older leader replace the entries (S17).
+            index = follower.take_acknowledgment()
+            if index is not None:
+                answer = Message(_APPEND_ANSWER, follower.leader, self.id, self.term, 0, index)
+                messages.append(answer)
+        append = log.submit(self.term, self.vote) if log.needs_write else None
+        timer_ms, self._election.delay_ms = self._election.delay_ms, None
+        committed = log.take_committed() if self.is_term_durable else []  # See `applicable`.
+        return Output(messages, append, committed, reads, timer_ms)
 
-    def promotable(self) -> bool:
-        """Whether this member could lead: it may, it votes, and has no snapshot left to store."""
-        progress = self.tracker.progress.get(self.id)
-        if progress is None or progress.is_learner or self.is_barred:
-            return False
-        return self.log.unstable.snapshot is None
+    def persisted(self, append: Append) -> None:
+        """Report that a write is durable. Writes must be reported in their order."""
+        self.has_output = True
+        self._log.finish_write()
+        if self._leader is not None:
+            self._leader.advance_commit()
+        elif not self.is_term_durable:
+            # A member never returns to an earlier term or vote, so no later write can differ.
+            stored = append.hard_state
+            if (stored.term, stored.vote) == (self.term, self.vote):
+                self.is_term_durable = True
+                self._messages += self._held
+                self._held = []
+                self._count_vote(self.id)  # S16
 
-    def committed_in_term(self) -> bool:
-        """Whether an entry of the current term has been committed."""
-        return self.log.term_or_zero(self.log.committed) == self.term
+    def mark_applied(self, index: int) -> None:
+        """Report that the state machine has applied all entries up to an index."""
+        self._log.mark_applied(index)
 
-    # Sending and appending.
+    def configure(self, configuration: ConfState, index: int) -> None:
+        """Report the voters and learners that the state machine has at an index (S24).
 
-    def send(self, message: Message) -> None:
-        """Queue a message for sending, now or once what it promises is durable.
-
-        The sender is filled in, and so is the term, except where the message brings its own
-        (elections) or travels without one (forwarded proposals and reads).
+        Call it directly after applying a membership change, or after replacing the state.
         """
-        kind = message.type
-        if not message.from_:
-            message.from_ = self.id
-        if IS_VOTE[kind]:
-            if not message.term:
-                raise InvariantBroken(f"term must be set when sending {kind.name}")
-        elif message.term:
-            raise InvariantBroken(f"term must not be set when sending {kind.name}")
-        elif not IS_TERMLESS[kind]:
-            message.term = self.term
-        if WAITS_FOR_APPEND[kind]:
-            self.msgs_after_append.append(message)
-        elif message.to == self.id:
-            raise InvariantBroken(f"a member must not send {kind.name} to itself")
+        if index < self._log.applied:
+            return  # A snapshot has brought a later configuration (S14).
+        self.has_output = True
+        self._log.mark_applied(index)
+        if configuration != self.configuration:
+            # Store the commit index, or a restart could wait for the vote of a removed member.
+            self._log.needs_write = True
+        self.configuration = configuration
+        if self._leader is None:
+            if self.id not in configuration.voters:
+                self._election.reset()  # S25
+        elif self.id in configuration.voters:
+            self._leader.configure(configuration)
         else:
-            self.msgs.append(message)
+            self._leader.collect(self._messages, self._reads)  # The others must learn the commit.
+            self._step_down()  # §4.2.2, S25
 
-    def append_entries(self, proposed: Sequence[Entry]) -> bool:
-        """Append proposals of this leader. Returns False if the uncommitted tail is full.
+    # Requests.
 
-        The entries are copied: the same proposal may arrive twice, and each arrival gets positions
-        of its own.
+    def propose(self, commands: list[bytes]) -> int:
+        """Append commands at consecutive indexes.
+
+        Returns:
+            The first index. If it is 0, nothing was appended: this member does not lead, is
+            transferring leadership, or has too large a backlog.
         """
-        if not self._reserve(proposed):
-            self.logger.warning("%x uncommitted entry size limit reached, dropping", self.id)
-            return False
-        term = self.term
-        index = self.log.last_index
-        last = self.log.append(
-            [
-                Entry(term, position, entry.type, entry.data)
-                for position, entry in enumerate(proposed, index + 1)
-            ]
-        )
-        # The leader acknowledges its own entries like everyone else: once they are durable.
-        self.msgs_after_append.append(
-            Message(MSG_APP_RESP, self.id, self.id, self.term, index=last)
-        )
-        return True
+        if self._leader is None:
+            return 0
+        self.has_output = True
+        return self._leader.append(commands, _COMMAND)
 
-    def _reserve(self, proposed: Sequence[Entry]) -> bool:
-        if self.max_uncommitted_size >= NO_LIMIT:
-            return True
-        size = payloads_size(proposed)
-        # An empty tail takes anything, and an empty payload fits always: a new leader's first
-        # entry and the way out of a joint configuration must never be refused.
-        if self.uncommitted_size and size:
-            if self.uncommitted_size + size > self.max_uncommitted_size:
-                return False
-        self.uncommitted_size += size
-        return True
+    def propose_change(self, change: bytes) -> int:
+        """Do what `propose` does for a membership change. It is refused while `awaits_change`."""
+        if self._leader is None or not self._leader.accepts_change:
+            return 0
+        self.has_output = True
+        return self._leader.append([change], EntryType.CONF_CHANGE_V2)
 
-    def release_uncommitted(self, entries: Sequence[Entry]) -> None:
-        """Take entries that have been applied out of the estimate of the uncommitted tail."""
-        if self.uncommitted_size:
-            self.uncommitted_size = max(self.uncommitted_size - payloads_size(entries), 0)
-
-    def maybe_commit(self) -> bool:
-        """Commit what a quorum has, if it is of this term. Returns whether the commit index moved.
-
-        Entries of earlier terms are only committed along with one of this term (Raft thesis §3.6.2,
-        figure 3.7).
-        """
-        return self.log.maybe_commit(self.tracker.committed(), self.term)
-
-    # Applying.
-
-    def applied_to(self, index: int) -> None:
-        """Record that entries have been applied; leave a joint configuration if it is time to.
+    def read(self, context: bytes) -> None:
+        """Request a read index. The request may get lost, so repeat it until it is answered.
 
         Args:
-            index: Index of the last one applied; the state machine may be further already, by a
-                snapshot.
+            context: Identifies the request, among all that this member ever makes.
         """
-        index = max(index, self.log.applied)
-        self.log.applied_to(index)
-        if not self.tracker.config.auto_leave:
-            return
-        if self.state != LEADER or index < self.pending_conf_index:
-            return
-        leave = Message(MessageType.MSG_PROP, entries=[conf_change_entry(None)])
-        try:
-            self.step(leave)
-        except ProposalDropped:
-            # A transfer is under way. Either the next leader leaves, or the transfer fails and
-            # the next entry applied brings us here again.
-            self.logger.debug("%x not leaving joint configuration yet", self.id)
+        self.has_output = True
+        if self._leader is not None:
+            self._leader.read(self.id, context)
+        elif self.lead:
+            entries = [Entry(data=context)]
+            request = Message(MessageType.MSG_READ_INDEX, self.lead, self.id, entries=entries)
+            self._messages.append(request)
 
-    def applied_snapshot(self, snapshot: Snapshot) -> None:
-        """Record that a snapshot has been stored and applied."""
-        index = snapshot.metadata.index
-        self.log.unstable.stable_snapshot_to(index)
-        self.applied_to(index)
+    def transfer_leadership(self, successor: int) -> None:
+        """Ask the leader, which may be this member, to hand over to a voter. It may fail to."""
+        self.has_output = True
+        if self._leader is not None:
+            self._leader.transfer(successor)
+        elif self.lead:
+            request = Message(MessageType.MSG_TRANSFER_LEADER, self.lead, successor, self.term)
+            self._messages.append(request)
 
-    # Transitions between roles.
+    def resign(self) -> None:
+        """Stop leading, if this member leads."""
+        if self.is_leader:
+            self._step_down()
 
-    def _enter(self, state: StateType) -> None:
-        self.state = state
-        self._row = self._table[state]
+    def allow_campaigns(self, *, is_allowed: bool) -> None:
+        """Allow or forbid this member to become the leader. It votes and stores entries anyway."""
+        self._may_campaign = is_allowed
+        if not is_allowed:
+            self._election.reset()
 
-    def reset(self, term: int) -> None:
-        """Forget everything that belongs to a role; if the term is new, also the vote."""
-        if self.term != term:
-            self.term = term
-            self.vote = NO_ONE
-        self.lead = NO_ONE
-        self.election_elapsed = 0
-        self.heartbeat_elapsed = 0
-        self.reset_election_timeout()
-        self.lead_transferee = NO_ONE
-        self.tracker.reset_votes()
-        last = self.log.last_index
-        for member, progress in self.tracker.progress.items():
-            self.tracker.progress[member] = FollowerProgress(
-                match=last if member == self.id else 0,
-                next=last + 1,
-                inflights=self.tracker.new_inflights(),
-                is_learner=progress.is_learner,
-            )
-        self.pending_conf_index = 0
-        self.uncommitted_size = 0
-        self.read_only = self.read_only.fresh()
+    # Reports from the network.
 
-    def reset_election_timeout(self) -> None:
-        """Draw the ticks until the next election, from [election_tick, 2 * election_tick)."""
-        spread = self.config.rng.randrange(self.election_timeout)
-        self.randomized_election_timeout = self.election_timeout + spread
+    def report_unreachable(self, member: int) -> None:
+        """Report that a message to a member was lost."""
+        if self._leader is not None and member in self._leader.followers:
+            self._leader.followers[member].report_loss()
 
-    def become_follower(self, term: int, lead: int) -> None:
-        """Follow a leader, or nobody yet (`NO_ONE`), in a term."""
-        self.reset(term)
-        self.lead = lead
-        self._enter(FOLLOWER)
-        self.logger.info("%x became follower at term %d", self.id, term)
+    def finish_snapshot(self, member: int) -> None:
+        """Report the end of the transfer that a MSG_SNAP asked for, whether it succeeded or not."""
+        if self._leader is not None and member in self._leader.followers:
+            self._leader.followers[member].finish_snapshot()
 
-    def become_candidate(self) -> None:
-        """Stand for election in the next term, with one's own vote."""
-        if self.state == LEADER:
-            raise InvariantBroken("a leader cannot become a candidate")
-        self.reset(self.term + 1)
-        self.vote = self.id
-        self._enter(CANDIDATE)
-        self.logger.info("%x became candidate at term %d", self.id, self.term)
-
-    def become_pre_candidate(self) -> None:
-        """Ask whether an election could be won. Term and vote stay as they are."""
-        if self.state == LEADER:
-            raise InvariantBroken("a leader cannot become a pre-candidate")
-        self.tracker.reset_votes()
-        self.lead = NO_ONE
-        self._enter(PRE_CANDIDATE)
-        self.logger.info("%x became pre-candidate at term %d", self.id, self.term)
-
-    def become_leader(self) -> None:
-        """Lead, beginning with an empty entry.
-
-        Only entries of the leader's own term are committed by counting, so without this entry those
-        of earlier terms could stay uncommitted, and reads unanswered, until the next proposal (Raft
-        thesis §6.4).
-        """
-        if self.state == FOLLOWER:
-            raise InvariantBroken("a follower cannot become the leader without an election")
-        self.reset(self.term)
-        self.lead = self.id
-        self._enter(LEADER)
-        own = self.tracker.progress[self.id]
-        own.become_replicate()
-        own.recent_active = True
-        # A configuration change may or may not be among the entries not applied yet. Waiting for
-        # all of them is safe, and cheaper than looking.
-        self.pending_conf_index = self.log.last_index
-        self.append_entries([Entry()])
-        self.logger.info("%x became leader at term %d", self.id, self.term)
+    def report_death(self, member: int) -> None:
+        """Report that a member's process has ended. A false report costs only a poll."""
+        if member == self.lead and not self.is_leader:
+            self._abandon_leader()
 
     # Time.
 
     def tick(self) -> None:
-        """Let one tick pass."""
-        self.election_elapsed += 1
-        if self.state == LEADER:
-            self._tick_leader()
-        elif self.election_elapsed >= self.randomized_election_timeout and self.promotable():
-            self.election_elapsed = 0
-            self.step(Message(MessageType.MSG_HUP, from_=self.id))
+        """Report that a heartbeat interval has passed."""
+        if self._leader is not None:
+            self.has_output = True
+            if not self._leader.tick():
+                self._step_down()
+        elif not (self.lead or self.is_term_durable):
+            self._election.wait_for_disk()
+        elif self._election.tick():
+            self._abandon_leader()
 
-    def _tick_leader(self) -> None:
-        self.heartbeat_elapsed += 1
-        if self.election_elapsed >= self.election_timeout:
-            self.election_elapsed = 0
-            if self.check_quorum:
-                self.step(Message(MessageType.MSG_CHECK_QUORUM, from_=self.id))
-            # A transfer that takes longer than an election has failed: proposals flow again.
-            if self.state == LEADER:
-                self.lead_transferee = NO_ONE
-        if self.state == LEADER and self.heartbeat_elapsed >= self.config.heartbeat_tick:
-            self.heartbeat_elapsed = 0
-            self.step(Message(MessageType.MSG_BEAT, from_=self.id))
+    def fire_timer(self) -> None:
+        """Report that the delay of `Output.timer_ms` has passed."""
+        if self._election.is_timer_set:
+            self._election.is_timer_set = False
+            self.campaign()
 
-    # Stepping.
+    # Changes of term and role.
 
-    def step(self, message: Message) -> None:
-        """Handle one message.
+    def _enter_term(self, term: int, vote: int = 0) -> None:
+        # A new term means that a poll has succeeded, so its election gets a whole timeout.
+        self._step_down()
+        self._follower = None
+        self._held = []
+        self.term = term
+        self._set_vote(vote)
 
-        Raises:
-            ProposalDropped: It was a proposal, and has not been appended.
-            InvariantBroken: The member must stop.
-        """
-        term = message.term
-        # Term 0: local, or forwarded by someone who did not know the leader's term.
-        if term and term != self.term:
-            if term > self.term:
-                if not self._step_higher_term(message):
-                    return
-            else:
-                self._step_lower_term(message)
-                return
-        handler = self._row[message.type]
-        if handler is not None:
-            handler(self, message)
+    def _set_vote(self, vote: int) -> None:
+        self.vote = vote
+        self.is_term_durable = False
+        self._log.needs_write = True
 
-    def _step_higher_term(self, message: Message) -> bool:
-        """Move to the message's term, unless it asks for a vote. Returns whether to go on."""
-        kind = message.type
-        if kind == MessageType.MSG_VOTE or kind == MessageType.MSG_PRE_VOTE:
-            # Someone who has heard from a leader within an election timeout neither votes nor
-            # moves to the new term: members that are cut off or removed cannot depose the leader
-            # (Raft thesis §4.2.3). A leader that hands over on purpose asks to be deposed.
-            in_lease = (
-                self.check_quorum
-                and self.lead != NO_ONE
-                and self.election_elapsed < self.election_timeout
+    def _step_down(self) -> None:
+        self.has_output = True
+        self.lead = 0
+        self.is_leader = False
+        self._leader = None
+        self._election.reset()
+
+    def _abandon_leader(self) -> None:
+        self.has_output = True
+        self.lead = 0
+        self._election.expire()
+
+    def _follow(self, leader: int) -> Follower:
+        """Note a message from the leader of the current term."""
+        assert not self.is_leader, f"member {leader:016x} also leads in term {self.term}"
+        if self._follower is None:
+            self._follower = Follower(leader, self._log)
+        if self.lead:
+            self._election.hear_leader()
+        else:
+            self.lead = leader
+            self._election.follow()
+        return self._follower
+
+    # Campaigning.
+
+    def campaign(self) -> None:
+        """Start a poll now, and stand for election if it succeeds."""
+        if self.is_leader or self.id not in self.configuration.voters:
+            return
+        self.has_output = True
+        if not self._is_eligible():
+            self._abandon_leader()  # Try again soon.
+            return
+        self.lead = 0
+        self._election.start_poll(self.id)
+        self._messages += self._vote_requests(MessageType.MSG_PRE_VOTE, self.term + 1)
+        self._count_pre_vote(self.id)
+
+    def _is_eligible(self) -> bool:
+        log = self._log
+        return (
+            self._may_campaign
+            and self.id in self.configuration.voters  # S25
+            # Only the last change can be uncommitted, so it is at most one change behind (S23).
+            and not (log.changes and log.changes[0] <= log.committed)
+            # With a hung disk, it would win the poll and then keep the others waiting.
+            and log.is_stored
+            and self.is_term_durable
+        )
+
+    def _vote_requests(self, kind: MessageType, term: int, context: bytes = b"") -> list[Message]:
+        log = self._log
+        # A poll also spreads the commit index; see `_learn_commit`.
+        commit = log.committed if kind is MessageType.MSG_PRE_VOTE else 0
+        last_term, last_index = log.last_term, log.last_index
+        return [
+            Message(kind, voter, self.id, term, last_term, last_index, [], commit, context=context)
+            for voter in self.configuration.voters
+            if voter != self.id
+        ]
+
+    def _count_pre_vote(self, voter: int) -> None:
+        pre_votes = self._election.pre_votes
+        if pre_votes is not None:
+            pre_votes.add(voter)
+            if is_majority(pre_votes, self.configuration.voters):
+                self._stand()
+
+    def _stand(self, context: bytes = b"") -> None:
+        self._enter_term(self.term + 1, vote=self.id)
+        self._election.stand()
+        # After a crash, it must not stand in the same term again, with another log (S16).
+        self._held += self._vote_requests(MessageType.MSG_VOTE, self.term, context)
+
+    def _count_vote(self, voter: int) -> None:
+        votes = self._election.votes
+        if votes is None:
+            return
+        votes.add(voter)
+        if is_majority(votes, self.configuration.voters):  # S3
+            self._election.follow()
+            self.lead = self.id
+            self.is_leader = True
+            self._leader = Leader(
+                self.id, self.term, self._log, self.configuration, self._timeout_ticks
             )
-            if in_lease and message.context != TRANSFER_CONTEXT:
-                self.logger.info(
-                    "%x ignored %s from %x: lease is not expired", self.id, kind.name, message.from_
-                )
-                return False
-            if kind == MessageType.MSG_PRE_VOTE:
-                return True  # a pre-vote does not change the term
-        if kind == MessageType.MSG_PRE_VOTE_RESP and not message.reject:
-            # The answer carries the term we asked about. We move there when a quorum agrees; a
-            # refusal carries the term of a voter that is really ahead.
-            return True
-        self.become_follower(message.term, message.from_ if IS_FROM_LEADER[kind] else NO_ONE)
+
+    # Voting.
+
+    def _is_as_current(self, request: Message) -> bool:
+        """Return whether a candidate has every entry that may be committed here (§3.6.1, S2)."""
+        return (request.log_term, request.index) >= (self._log.last_term, self._log.last_index)
+
+    def _answer_poll(self, request: Message) -> None:
+        """Say whether this member would vote for the sender. Its term and vote stay (S4)."""
+        is_newer = request.term > self.term
+        # A working leader is protected (§4.2.3), and so is an election that waits for this disk.
+        if (is_newer and self.lead) or not self.is_term_durable:
+            return
+        rival, kind = request.from_, MessageType.MSG_PRE_VOTE_RESP
+        if not (is_newer and self._is_as_current(request)):
+            self._send(kind, rival, reject=True)
+            self._learn_commit(request)
+            return
+        self._messages.append(Message(kind, rival, self.id, request.term))
+        own_rank = (self._log.last_term, self._log.last_index, self.id)
+        has_precedence = own_rank > (request.log_term, request.index, rival)
+        self._election.yield_to(rival, request.term, has_precedence=has_precedence)
+
+    def _learn_commit(self, poll: Message) -> None:
+        """Adopt the commit index of a member whose log is the beginning of this one's (S30).
+
+        This member may have been promoted without knowing it. With the longer log, it would refuse
+        every candidate, and never campaign itself.
+        """
+        log = self._log
+        if (
+            poll.term == self.term + 1
+            and log.committed < poll.commit <= poll.index <= log.last_index
+            and log.term_at(poll.index) == poll.log_term
+        ):
+            log.commit(poll.commit)
+
+    def _answer_vote_request(self, request: Message) -> None:
+        candidate = request.from_
+        is_free = not self.vote and not self.lead
+        if is_free and self._is_as_current(request):  # S1
+            self._set_vote(candidate)
+            self._election.reset()
+        answer = Message(
+            MessageType.MSG_VOTE_RESP, candidate, self.id, self.term, reject=self.vote != candidate
+        )
+        # A vote that a crash could erase might be given twice (S15).
+        (self._messages if self.is_term_durable else self._held).append(answer)
+
+    # Messages.
+
+    def receive(self, message: Message) -> None:
+        """Handle a message from another member. For a MSG_SNAP, call `receive_snapshot`."""
+        self.has_output = True
+        kind = message.type
+        is_current = message.term == self.term
+        if kind is _APPEND and is_current:
+            self._take_entries(message)
+        elif kind is _APPEND_ANSWER and is_current:
+            if self._leader is not None:
+                self._leader.take_answer(message)
+        # The next three do not carry their sender's term.
+        elif kind is MessageType.MSG_READ_INDEX:
+            if self._leader is not None and len(message.entries) == 1:
+                self._leader.read(message.from_, message.entries[0].data)
+        elif kind is MessageType.MSG_PRE_VOTE:
+            self._answer_poll(message)
+        elif kind is MessageType.MSG_PRE_VOTE_RESP and not message.reject:
+            if message.term == self.term + 1:
+                self._count_pre_vote(message.from_)
+        elif is_current:
+            self._receive_in_term(message)
+        elif message.term < self.term:
+            self._answer_stale(message)  # S6
+        elif not self._would_disrupt(message):
+            self._enter_term(message.term)  # S5
+            self.receive(message)
+
+    def receive_snapshot(self, message: Message) -> bool:
+        """Handle a MSG_SNAP whose state has arrived; return whether the state must be installed.
+
+        If so, the caller drops the entries that it has not applied. The next `Append` carries the
+        snapshot, and counts as durable only once the state has been replaced.
+        """
+        snapshot = message.snapshot
+        assert snapshot is not None
+        # The sender streams its newest state. If that is of a later term, it no longer leads.
+        if message.term < max(self.term, snapshot.metadata.term):
+            return False
+        self.has_output = True
+        if message.term > self.term:
+            self._enter_term(message.term)
+        if not self._follow(message.from_).accept_snapshot(snapshot):
+            return False
+        self.configuration = snapshot.metadata.conf_state  # S14
         return True
 
-    def _step_lower_term(self, message: Message) -> None:
-        kind = message.type
-        if kind in (MessageType.MSG_HEARTBEAT, MessageType.MSG_APP) and (
-            self.check_quorum or self.config.pre_vote
-        ):
-            # A leader of a lower term: its messages are delayed, or our term rose while we were cut
-            # off. Members that hear from it ignore our vote requests, so we can neither win nor
-            # make it notice our term. An answer with our term deposes it, and lets us rejoin.
-            self.send(Message(MessageType.MSG_APP_RESP, message.from_))
-        elif kind == MessageType.MSG_PRE_VOTE:
-            # Answered, not dropped: a candidate of a lower term with the better log could otherwise
-            # wait for ever in a group that has just switched pre-vote on.
-            self.send(
-                Message(MessageType.MSG_PRE_VOTE_RESP, message.from_, term=self.term, reject=True)
-            )
-        elif kind == MessageType.MSG_STORAGE_APPEND_RESP:
-            # Entries confirmed in an earlier term may have been replaced since, and the write that
-            # does so may still be on its way (see `RawNode`). A snapshot is committed state, and
-            # stays valid whatever the term.
-            if message.snapshot is not None:
-                self.applied_snapshot(message.snapshot)
-        else:
-            self.logger.info(
-                "%x [term: %d] ignored %s of lower term %d from %x",
-                self.id,
-                self.term,
-                kind.name,
-                message.term,
-                message.from_,
-            )
+    def _would_disrupt(self, message: Message) -> bool:
+        """Return whether a message asks to replace a working leader against its will (§4.2.3)."""
+        is_request = message.type is MessageType.MSG_VOTE
+        return is_request and self.lead != 0 and message.context != TRANSFER_CONTEXT
+
+    def _answer_stale(self, message: Message) -> None:
+        """Tell an old leader this member's term. It ignores polls, and would never learn it."""
+        if message.type in (_APPEND, MessageType.MSG_HEARTBEAT) and self.is_term_durable:
+            self._send(MessageType.MSG_HEARTBEAT_RESP, message.from_)
+
+    def _receive_in_term(self, message: Message) -> None:
+        kind, sender = message.type, message.from_
+        if kind is MessageType.MSG_HEARTBEAT:
+            self._follow(sender)
+            self._log.commit(message.commit)
+            self._send(MessageType.MSG_HEARTBEAT_RESP, sender, context=message.context)
+        elif kind is MessageType.MSG_HEARTBEAT_RESP and self._leader is not None:
+            self._leader.take_heartbeat_answer(message)
+        elif kind is MessageType.MSG_READ_INDEX_RESP and len(message.entries) == 1:
+            self._reads.append((message.entries[0].data, message.index))
+        elif kind is MessageType.MSG_VOTE:
+            self._answer_vote_request(message)
+        elif kind is MessageType.MSG_VOTE_RESP and message.reject:
+            self._election.note_refusal()
+        elif kind is MessageType.MSG_VOTE_RESP:
+            self._count_vote(sender)
+        elif kind is MessageType.MSG_TRANSFER_LEADER and self._leader is not None:
+            self._leader.transfer(sender)
+        elif kind is MessageType.MSG_TIMEOUT_NOW and self._is_eligible():
+            self._stand(TRANSFER_CONTEXT)
+
+    def _take_entries(self, message: Message) -> None:
+        if self._follow(message.from_).accept_entries(message):
+            return
+        hint = self._log.last_possible_match(message.index, message.log_term)
+        hint_term = self._log.term_at(hint) if hint >= self._log.base_index else 0
+        self._send(
+            _APPEND_ANSWER,
+            message.from_,
+            index=message.index,
+            log_term=hint_term,
+            reject=True,
+            reject_hint=hint,
+        )
+
+    def _send(self, kind: MessageType, to: int, **fields: Any) -> None:
+        self._messages.append(Message(kind, to, self.id, self.term, **fields))

@@ -1,97 +1,142 @@
-"""Elections: standing for one, and voting in one (Raft thesis §3.4, §9.6)."""
+"""Decides when a member campaigns, and records who supports it.
 
-from enum import Enum
+A campaign has two phases (§9.6). In the *poll*, a member asks for pre-votes, which bind nobody and
+change no term. Only with a majority of them does it *stand*: it enters the next term and asks for
+votes. A poll is therefore harmless. It can start within milliseconds of a leader's death, and be
+retried freely.
 
-from coordinator.raft.core import LEADER, Raft
-from coordinator.raft.messages import NO_ONE, TRANSFER_CONTEXT, vote_response
-from coordinator.wire.raft import Message, MessageType
+Safety needs only that `votes` is cleared when a candidacy ends. The other rules keep campaigns from
+interrupting each other.
+"""
 
+from __future__ import annotations
 
-class CampaignType(Enum):
-    """Why a member stands for election."""
+from typing import TYPE_CHECKING, Final
 
-    PRE_ELECTION = "pre-election"
-    """To find out whether it could win, before it makes anyone move to a new term."""
-    ELECTION = "election"
-    TRANSFER = "transfer"
-    """Because the leader asked it to; voters then vote although they hear from that leader."""
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
-
-def hup(raft: Raft, kind: CampaignType) -> None:
-    """Stand for election, if this member may."""
-    if raft.state == LEADER:
-        raft.logger.debug("%x ignoring MSG_HUP because already leader", raft.id)
-    elif not raft.promotable():
-        raft.logger.warning("%x is unpromotable and can not campaign", raft.id)
-    elif raft.log.applied < raft.log.committed and raft.log.has_unapplied_conf_change():
-        # This member's list of voters may be out of date.
-        raft.logger.warning("%x cannot campaign: configuration changes to apply", raft.id)
-    else:
-        campaign(raft, kind)
+FIRST_DELAY_MS: Final = (0, 50)
+"""The range of the random delay before the first poll, which keeps rivals apart (§3.4)."""
+RETRY_DELAY_MS: Final = (50, 150)
+"""The range of the delay before the first retry."""
+BACKOFF_MAX: Final = 8
+"""The delay doubles with each retry, up to this multiple."""
+DISK_ALLOWANCE: Final = 2
+"""Each tick that a member without a leader spends on storing votes extends its timeout by this."""
+DISK_ALLOWANCE_TIMEOUTS_MAX: Final = 10
+"""The limit of that allowance, in election timeouts, for a disk that hung and has recovered."""
 
 
-def campaign(raft: Raft, kind: CampaignType) -> None:
-    """Ask everyone for their vote, including oneself.
+class Election:
+    """The election timer and the campaign of a member that does not lead.
 
-    One's own vote counts, like everyone else's, once it is durable: it comes back as a message.
+    Args:
+        timeout_ticks: The election timeout.
+        random: Returns a number from 0 to 1.
+
+    Attributes:
+        pre_votes: The members that support the current poll; None without one.
+        votes: The members that voted for this one in its term; None unless it stands. A candidate
+            keeps standing while it polls for the next term, so a late vote still elects it.
+        delay_ms: A request to the caller, to replace its timer by one with this delay.
+        is_timer_set: Whether that timer should start a poll when it fires.
     """
-    if kind == CampaignType.PRE_ELECTION:
-        raft.become_pre_candidate()
-        request = MessageType.MSG_PRE_VOTE
-        term = raft.term + 1  # the term it would stand for
-    else:
-        raft.become_candidate()
-        request = MessageType.MSG_VOTE
-        term = raft.term
-    context = TRANSFER_CONTEXT if kind == CampaignType.TRANSFER else b""
-    for member in raft.tracker.config.voter_ids():
-        if member == raft.id:
-            raft.send(Message(vote_response(request), member, term=term))
-            continue
-        raft.logger.info("%x sent %s to %x at term %d", raft.id, request.name, member, term)
-        raft.send(
-            Message(
-                request,
-                member,
-                term=term,
-                log_term=raft.log.last_term,
-                index=raft.log.last_index,
-                context=context,
-            )
-        )
 
+    def __init__(self, timeout_ticks: int, random: Callable[[], float]) -> None:
+        self._timeout_ticks = timeout_ticks
+        self._random = random
+        self._allowance_ticks = 0
+        """The extension of the timeout for slow disks. It lasts until a leader is found."""
+        self._yielded_terms: dict[int, int] = {}
+        """For each rival, the last term for which this member gave way to it."""
+        self.reset()
 
-def on_hup(raft: Raft, _message: Message) -> None:
-    """Handle the order to stand for election."""
-    hup(
-        raft,
-        CampaignType.PRE_ELECTION if raft.config.pre_vote else CampaignType.ELECTION,
-    )
+    def reset(self) -> None:
+        """End any campaign, and wait for a whole election timeout."""
+        self.votes: set[int] | None = None
+        self._is_refused = False
+        self._postpone()
 
+    def _postpone(self) -> None:
+        self.pre_votes: set[int] | None = None
+        self.delay_ms: int | None = None
+        self.is_timer_set = False
+        self._silent_ticks = 0
+        self._backoff = 1
 
-def on_vote_request(raft: Raft, message: Message) -> None:
-    """Grant or refuse a vote or pre-vote.
+    def follow(self) -> None:
+        """Do what `reset` does, because a leader has been found."""
+        self.reset()
+        self._allowance_ticks = 0
+        self._yielded_terms.clear()
 
-    Learners vote as well: a learner may have been promoted without knowing it yet, and its vote may
-    be the one that is needed to elect the member that could tell it.
-    """
-    is_pre_vote = message.type == MessageType.MSG_PRE_VOTE
-    can_vote = (
-        # A repeat of a vote already cast,
-        raft.vote == message.from_
-        # or no vote cast and no leader known in this term,
-        or (raft.vote == NO_ONE and raft.lead == NO_ONE)
-        # or a question about a future term.
-        or (is_pre_vote and message.term > raft.term)
-    )
-    if can_vote and raft.log.is_up_to_date(message.index, message.log_term):
-        raft.logger.info("%x cast %s for %x", raft.id, message.type.name, message.from_)
-        # With the term of the request: for a pre-vote it lies ahead of ours, and the candidate
-        # would take an answer with ours for an old one.
-        raft.send(Message(vote_response(message.type), message.from_, term=message.term))
-        if not is_pre_vote:
-            raft.election_elapsed = 0
-            raft.vote = message.from_
-    else:
-        raft.logger.info("%x rejected %s from %x", raft.id, message.type.name, message.from_)
-        raft.send(Message(vote_response(message.type), message.from_, term=raft.term, reject=True))
+    def hear_leader(self) -> None:
+        """Restart the election timeout of a member that has a leader."""
+        self._silent_ticks = 0
+
+    def tick(self) -> bool:
+        """Count a tick; return whether it is time to campaign."""
+        self._silent_ticks += 1
+        timeout_ticks = 0 if self._is_refused else self._timeout_ticks
+        return self._silent_ticks >= timeout_ticks + self._allowance_ticks
+
+    def wait_for_disk(self) -> None:
+        """Count a tick in which the term and vote were being stored.
+
+        The other voters' disks are probably as slow. A timeout that is shorter than their writes
+        would end every election before their votes arrive, so it grows with each attempt.
+        """
+        limit = DISK_ALLOWANCE_TIMEOUTS_MAX * self._timeout_ticks
+        self._allowance_ticks = min(self._allowance_ticks + DISK_ALLOWANCE, limit)
+
+    def expire(self) -> None:
+        """End the election timeout now, and poll soon."""
+        self._silent_ticks = self._timeout_ticks + self._allowance_ticks
+        if not self.is_timer_set:
+            self._set_timer(FIRST_DELAY_MS, 1)
+
+    def start_poll(self, member: int) -> None:
+        """Start a poll with this member's own support, and schedule its retry."""
+        self.pre_votes = {member}
+        self._set_timer(RETRY_DELAY_MS, self._backoff)
+        self._backoff = min(2 * self._backoff, BACKOFF_MAX)
+
+    def stand(self) -> None:
+        """Start to collect votes, for a whole election timeout."""
+        self.reset()
+        self.votes = set()
+
+    def note_refusal(self) -> None:
+        """Poll again early after a refused vote, which suggests that the vote is split."""
+        if self.votes is not None and not self._is_refused:
+            self._is_refused = True
+            if not self._allowance_ticks:
+                self._set_timer(RETRY_DELAY_MS, 1)
+
+    def yield_to(self, rival: int, term: int, *, has_precedence: bool) -> None:
+        """Give way to a member whose poll this one has just supported.
+
+        Between distant members, the random delay is shorter than a round trip, so both would win
+        their polls and then split the vote.
+
+        Args:
+            rival: The other member.
+            term: The term that it polls for.
+            has_precedence: Whether this member is the one to continue if both are polling.
+        """
+        if self.pre_votes is not None and has_precedence:
+            return
+        # Each rival gets one chance, because one that can send but not receive polls forever.
+        if self._yielded_terms.get(rival) == term:
+            return
+        self._yielded_terms[rival] = term
+        if self._is_refused:
+            self.reset()
+        else:
+            self._postpone()  # A candidate keeps standing: its votes may only be slow.
+
+    def _set_timer(self, range_ms: tuple[int, int], multiple: int) -> None:
+        shortest, longest = range_ms
+        self.delay_ms = multiple * round(shortest + self._random() * (longest - shortest))
+        self.is_timer_set = True

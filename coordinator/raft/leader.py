@@ -1,214 +1,227 @@
-"""What a leader does (Raft thesis §3.5, §3.6, §3.10, §6.2)."""
+"""One term as the leader: appending, committing, answering reads and transferring leadership."""
 
-from collections.abc import Callable
+from __future__ import annotations
 
-from coordinator.raft.core import Handler, Raft
-from coordinator.raft.errors import InvariantBroken, ProposalDropped
-from coordinator.raft.messages import NO_ONE, all_normal
-from coordinator.raft.progress import PROBE, REPLICATE, SNAPSHOT, FollowerProgress
-from coordinator.raft.reads import confirm_reads, release_pending_reads
-from coordinator.raft.replication import (
-    broadcast_append,
-    broadcast_heartbeat,
-    maybe_send_append,
-    send_append,
-    send_timeout_now,
-)
-from coordinator.wire.raft import Entry, EntryType, Message, decode_conf_change
+from itertools import count, repeat
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
 
-ProgressHandler = Callable[[Raft, Message, FollowerProgress], None]
+from coordinator.raft.quorum import is_majority, reached_by_majority
+from coordinator.raft.reads import Reads
+from coordinator.raft.replication import Replication
+from coordinator.wire.raft import Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata
 
+if TYPE_CHECKING:
+    from coordinator.raft.log import Log
+    from coordinator.wire.raft import ConfState
 
-def with_progress(handler: ProgressHandler) -> Handler:
-    """Return a handler that looks up the sender's progress, and ignores non-members."""
+BACKLOG_BYTES_MAX: Final = 64 << 20
+"""With this much payload appended but not applied, the leader refuses proposals."""
+QUORUM_TIMEOUTS: Final = 1.5
+"""How many election timeouts a leader lasts without a majority. After one, followers that are cut
+off replace it anyway. The rest is for followers that were only paused."""
 
-    def handle(raft: Raft, message: Message) -> None:
-        progress = raft.tracker.progress.get(message.from_)
-        if progress is None:
-            raft.logger.debug("%x no progress available for %x", raft.id, message.from_)
-            return
-        handler(raft, message, progress)
-
-    return handle
+_match_of = attrgetter("match")
+_round_of = attrgetter("confirmed_round")
 
 
-def on_beat(raft: Raft, _message: Message) -> None:
-    """Send heartbeats."""
-    broadcast_heartbeat(raft)
+class Leader:
+    """The state that a member has only while it leads. Events change it, and `collect` sends.
 
+    Args:
+        member: This member's id. It is a voter, because a removed leader steps down (S25).
+        term: The term that it has won.
+        log: Its log.
+        configuration: The voters and learners.
+        timeout_ticks: The election timeout.
 
-def on_check_quorum(raft: Raft, _message: Message) -> None:
-    """Step down if no quorum has been heard from since the last check."""
-    if not raft.tracker.quorum_active():
-        raft.logger.warning("%x stepped down: quorum is not active", raft.id)
-        raft.become_follower(raft.term, NO_ONE)
-    for member, progress in raft.tracker.progress.items():
-        if member != raft.id:
-            progress.recent_active = False
+    Attributes:
+        followers: The other voters and the learners, by id.
+        successor: The member to which leadership is being transferred; 0 for none.
+    """
 
+    def __init__(
+        self, member: int, term: int, log: Log, configuration: ConfState, timeout_ticks: int
+    ) -> None:
+        self.followers: dict[int, Replication] = {}
+        self.successor = 0
+        self._member = member
+        self._term = term
+        self._log = log
+        self._timeout_ticks = timeout_ticks
+        self._first_index = log.last_index + 1
+        """The index of the first entry of this term."""
+        self._reads = Reads()
+        self._is_heartbeat_due = False
+        self._transfer_ticks = 0
+        self._is_successor_told = False
+        self.configure(configuration)
+        # Committing this entry commits all inherited ones, and so reveals the commit index (S12).
+        log.extend([Entry(term, self._first_index)])
 
-def on_proposal(raft: Raft, message: Message) -> None:
-    """Append entries and send them out."""
-    entries = message.entries
-    if not entries:
-        raise InvariantBroken(f"member {raft.id:x} received an empty proposal")
-    if raft.id not in raft.tracker.progress:
-        # This member has been removed, and only leads on until the removal is known.
-        raise ProposalDropped
-    if raft.lead_transferee != NO_ONE:
-        raft.logger.debug("%x transfer in progress; dropping proposal", raft.id)
-        raise ProposalDropped
-    if not all_normal(entries):
-        entries = [
-            _admit_conf_change(raft, entry, raft.log.last_index + 1 + offset)
-            for offset, entry in enumerate(entries)
+    def configure(self, configuration: ConfState) -> None:
+        """Start to use a configuration."""
+        self._configuration = configuration
+        self.followers = {
+            member: self.followers.get(member)
+            or Replication(member, self._member, self._term, self._log)
+            for member in (*configuration.voters, *configuration.learners)
+            if member != self._member
+        }
+        self._other_voters = [
+            self.followers[member] for member in configuration.voters if member != self._member
         ]
-    if not raft.append_entries(entries):
-        raise ProposalDropped
-    broadcast_append(raft)
+        if self.successor not in configuration.voters:
+            self.successor = 0
+        self.advance_commit()  # A smaller majority may have the pending entries already.
 
+    def tick(self) -> bool:
+        """Count a tick; return False if a majority has been silent for too long (§6.2)."""
+        self._is_heartbeat_due = True
+        for follower in self.followers.values():
+            follower.tick()
+        if self.successor:
+            self._transfer_ticks += 1
+            self._is_successor_told = False  # The message may have been lost, or come too early.
+            if self._transfer_ticks >= self._timeout_ticks:
+                self.successor = 0
+        limit = QUORUM_TIMEOUTS * self._timeout_ticks
+        heard = {each.member for each in self._other_voters if each.silent_ticks <= limit}
+        return is_majority({self._member, *heard}, self._configuration.voters)
 
-def _admit_conf_change(raft: Raft, entry: Entry, index: int) -> Entry:
-    """Return the entry, or an empty one in its place if it is a change that does not fit.
+    # Appending and committing.
 
-    Best effort: what counts is the configuration at the time the change is applied, which may
-    differ from the one in force now. But at most one change is under way at any time.
-    """
-    change = decode_conf_change(entry)
-    if change is None:
-        return entry
-    wants_leave = not change.as_v2().changes
-    is_joint = raft.tracker.config.is_joint
-    refusal = ""
-    if raft.pending_conf_index > raft.log.applied:
-        refusal = f"possible unapplied conf change at index {raft.pending_conf_index}"
-    elif is_joint and not wants_leave:
-        refusal = "must transition out of joint config first"
-    elif not is_joint and wants_leave:
-        refusal = "not in joint state; refusing empty conf change"
-    if refusal and not raft.config.disable_conf_change_validation:
-        raft.logger.info("%x ignoring conf change %s: %s", raft.id, change, refusal)
-        return Entry(type=EntryType.NORMAL)
-    raft.pending_conf_index = index
-    return entry
+    def append(self, payloads: list[bytes], entry_type: EntryType) -> int:
+        """Append one entry for each payload; return the first index, or 0 if all are refused."""
+        log = self._log
+        # During a transfer, new entries would keep the successor from catching up (§3.10).
+        if self.successor or log.bytes_between(log.applied, log.last_index) >= BACKLOG_BYTES_MAX:
+            return 0
+        first = log.last_index + 1
+        log.extend(list(map(Entry, repeat(self._term), count(first), repeat(entry_type), payloads)))
+        return first
 
+    @property
+    def accepts_change(self) -> bool:
+        """Whether every earlier membership change has been applied here, or can never commit.
 
-def on_append_response(raft: Raft, message: Message) -> None:
-    """Update the progress of a follower, or of the leader itself; commit and send what follows."""
-    progress = raft.tracker.progress.get(message.from_)
-    if progress is None:
-        raft.logger.debug("%x no progress available for %x", raft.id, message.from_)
-        return
-    progress.recent_active = True
-    if message.reject:
-        _step_back(raft, message, progress)
-        return
-    index = message.index
-    # A response without progress may still end a probe: after a follower was reported unreachable,
-    # there may be nothing to send but an empty message.
-    if not (progress.maybe_update(index) or (progress.match == index and progress.state == PROBE)):
-        return
-    state = progress.state
-    if state == PROBE:
-        progress.become_replicate()
-    elif state == SNAPSHOT and progress.match + 1 >= raft.log.first_index():
-        # The log goes on from here, whichever snapshot got the follower this far.
-        raft.logger.debug("%x recovered from needing snapshot: %x", raft.id, message.from_)
-        progress.become_probe()
-        progress.become_replicate()
-    elif state == REPLICATE:
-        progress.inflights.free_to(index)
+        Majorities overlap only between configurations that are one change apart (§4.1, S22). Until
+        an entry of this term is committed, a change in another member's log could still win; this
+        is the author's correction to the thesis, from 2015.
+        """
+        return self._log.applied >= self._first_index and not self._log.changes
 
-    sender = message.from_
-    # An index that is committed already cannot help to commit a higher one.
-    if index > raft.log.committed and raft.maybe_commit():
-        release_pending_reads(raft)
-        broadcast_append(raft)
-    elif sender != raft.id and progress.can_bump_commit(raft.log.committed):
-        # The next heartbeat would tell it as well, only later.
-        send_append(raft, sender)
-    if sender != raft.id:
-        # There may be room for several messages now.
-        while progress.next <= raft.log.last_index:
-            if not maybe_send_append(raft, sender, progress, if_empty=False):
-                break
-    if sender == raft.lead_transferee and progress.match == raft.log.last_index:
-        raft.logger.info("%x sent MSG_TIMEOUT_NOW to %x", raft.id, sender)
-        send_timeout_now(raft, sender)
-
-
-def _step_back(raft: Raft, message: Message, progress: FollowerProgress) -> None:
-    """Try again further back, after a follower did not have the entry before those it was sent.
-
-    The hint is the follower's guess where the logs agree, with the term of its entry there. Entries
-    of ours with a higher term cannot agree with it, as terms never fall along a log. With both
-    sides skipping whole terms, finding the place takes at most one round per term, however long the
-    logs that have to go.
-    """
-    hint = message.reject_hint
-    if message.log_term > 0:
-        hint, _ = raft.log.find_conflict_by_term(hint, message.log_term)
-    if progress.maybe_decrease(message.index, hint):
-        raft.logger.debug("%x decreased progress of %x to [%s]", raft.id, message.from_, progress)
-        if progress.state == REPLICATE:
-            progress.become_probe()
-        maybe_send_append(raft, message.from_, progress, if_empty=True)
-
-
-def on_heartbeat_response(raft: Raft, message: Message, progress: FollowerProgress) -> None:
-    """Mark a follower as active, resume sending to it, and count it for the pending reads."""
-    progress.recent_active = True
-    awaits_probe = progress.state == PROBE and progress.flow_paused
-    progress.flow_paused = False
-    if awaits_probe and not raft.config.repeats_probe_entries:
-        maybe_send_append(raft, message.from_, progress, if_empty=True, with_entries=False)
-        progress.flow_paused = True
-    elif progress.match < raft.log.last_index or progress.state == PROBE:
-        # Also with a full window: the message will be empty, and its answer shows what was lost.
-        # And also when it has everything but is being probed: the answer ends the probing.
-        maybe_send_append(raft, message.from_, progress, if_empty=True)
-    if message.context:
-        confirm_reads(raft, message)
-
-
-def on_snapshot_status(_raft: Raft, message: Message, progress: FollowerProgress) -> None:
-    """Resume probing after a snapshot was delivered, or failed."""
-    if progress.state != SNAPSHOT:
-        return
-    if message.reject:
-        # Clear it first, or probing would begin after a snapshot that never arrived.
-        progress.pending_snapshot = 0
-    progress.become_probe()
-    # Send nothing until the follower has answered the snapshot or, if that failed, a heartbeat.
-    progress.flow_paused = True
-
-
-def on_unreachable(raft: Raft, message: Message, progress: FollowerProgress) -> None:
-    """Probe a follower again: some of what was streamed to it is most likely lost."""
-    if progress.state == REPLICATE:
-        progress.become_probe()
-    raft.logger.debug("%x failed to reach %x [%s]", raft.id, message.from_, progress)
-
-
-def on_transfer_leader(raft: Raft, message: Message, progress: FollowerProgress) -> None:
-    """Begin to hand leadership over: the successor catches up, then stands for election.
-
-    Proposals are dropped meanwhile. The attempt ends after an election timeout.
-    """
-    successor = message.from_
-    if progress.is_learner:
-        raft.logger.debug("%x is a learner; not transferring leadership", successor)
-        return
-    if raft.lead_transferee != NO_ONE:
-        if raft.lead_transferee == successor:
+    def take_answer(self, message: Message) -> None:
+        """Handle a follower's answer to an append or a snapshot."""
+        follower = self.followers.get(message.from_)
+        if follower is None:
             return
-        raft.lead_transferee = NO_ONE
-    if successor == raft.id:
-        return
-    raft.logger.info("%x starts to transfer leadership to %x", raft.id, successor)
-    raft.election_elapsed = 0
-    raft.lead_transferee = successor
-    if progress.match == raft.log.last_index:
-        send_timeout_now(raft, successor)
-    else:
-        maybe_send_append(raft, successor, progress, if_empty=True)
+        if message.reject:
+            follower.reject(message)
+            return
+        follower.acknowledge(message.index)
+        if message.index > self._log.committed:
+            self.advance_commit()
+
+    def advance_commit(self) -> None:
+        """Commit what a majority of the voters has stored (S11)."""
+        log = self._log
+        # The leader writes in parallel with the followers, and counts like one (§10.2.1, S18).
+        index = reached_by_majority([log.durable, *map(_match_of, self._other_voters)])
+        # An entry of an earlier term can be replaced even if a majority has it (§3.6.2, S12).
+        if index >= self._first_index:
+            log.commit(index)
+
+    # Reads.
+
+    def read(self, member: int, context: bytes) -> None:
+        """Queue a member's request for a read index."""
+        # A follower asks only the leader of its own term, so it had voted for no later leader when
+        # its read began. Nor has this member. If the two are a majority, no round is needed (S29).
+        is_confirmed = is_majority((self._member, member), self._configuration.voters)
+        read_index = max(self._log.committed, self._first_index)
+        self._reads.add(member, context, read_index, is_confirmed=is_confirmed)
+
+    def take_heartbeat_answer(self, message: Message) -> None:
+        """Handle a follower's answer to a heartbeat."""
+        follower = self.followers.get(message.from_)
+        if follower is not None:
+            follower.answer_heartbeat(int.from_bytes(message.context, "little"))
+
+    # Leadership transfer.
+
+    def transfer(self, successor: int) -> None:
+        """Start a transfer to another voter (§3.10). Naming the leader cancels a transfer."""
+        if successor in self._configuration.voters and successor != self.successor:
+            self.successor = 0 if successor == self._member else successor
+            self._transfer_ticks = 0
+            self._is_successor_told = False
+
+    # Output.
+
+    def collect(self, messages: list[Message], reads: list[tuple[bytes, int]]) -> None:
+        """Add the messages that are due, and the answers to this member's own reads."""
+        for follower in self.followers.values():
+            if follower.collect(messages):
+                messages.append(self._start_snapshot(follower))
+        if self._is_heartbeat_due or self._reads.waiting:
+            self._collect_heartbeats(messages)
+            self._collect_reads(messages, reads)
+        if self.successor and not self._is_successor_told:
+            self._collect_transfer(messages)
+
+    def _start_snapshot(self, follower: Replication) -> Message:
+        """Announce the applied state; the caller transfers the state itself (§5.1)."""
+        log = self._log
+        follower.start_snapshot(log.applied)
+        metadata = SnapshotMetadata(self._configuration, log.applied, log.term_at(log.applied))
+        snapshot = Snapshot(b"", metadata)
+        return Message(
+            MessageType.MSG_SNAP, follower.member, self._member, self._term, snapshot=snapshot
+        )
+
+    def _collect_heartbeats(self, messages: list[Message]) -> None:
+        if not (self._reads.start_round() or self._is_heartbeat_due):
+            return
+        receivers = self.followers.values() if self._is_heartbeat_due else self._other_voters
+        self._is_heartbeat_due = False
+        context = self._reads.round_number.to_bytes(8, "little")
+        messages += [
+            Message(
+                MessageType.MSG_HEARTBEAT,
+                follower.member,
+                self._member,
+                self._term,
+                # A heartbeat compares no entries, so it may commit only acknowledged ones (S10).
+                commit=min(follower.match, self._log.committed),
+                context=context,
+            )
+            for follower in receivers
+        ]
+
+    def _collect_reads(self, messages: list[Message], reads: list[tuple[bytes, int]]) -> None:
+        # Until its first entry is committed, a leader does not know what else is (S26).
+        if self._log.committed < self._first_index:
+            return
+        rounds = [self._reads.round_number, *map(_round_of, self._other_voters)]
+        for read in self._reads.take_confirmed(reached_by_majority(rounds)):  # S27
+            if read.member == self._member:
+                reads.append((read.context, read.read_index))
+            else:
+                answer = Message(
+                    MessageType.MSG_READ_INDEX_RESP,
+                    read.member,
+                    self._member,
+                    self._term,
+                    index=read.read_index,
+                    entries=[Entry(data=read.context)],
+                )
+                messages.append(answer)
+
+    def _collect_transfer(self, messages: list[Message]) -> None:
+        # With a shorter log, the successor would depose this leader and then lose the election.
+        if self.followers[self.successor].match == self._log.last_index:
+            self._is_successor_told = True
+            messages.append(
+                Message(MessageType.MSG_TIMEOUT_NOW, self.successor, self._member, self._term)
+            )

@@ -1,360 +1,257 @@
-"""The whole log: the entries in storage, followed by those that are not durable yet.
+"""A member's log in memory, and how far it is durable, committed and applied."""
 
-Positions, from the front to the back::
+from __future__ import annotations
 
-    first_index .. applied .. applying .. committed .. last_index
-                    handed out ^          ^ a quorum has it
-
-Invariants: applied <= applying <= committed <= last_index, and the entries up to committed never
-change.
-"""
-
+from bisect import bisect_right
 from collections import deque
+from operator import attrgetter
 
-from coordinator.raft.errors import (
-    EntriesCompacted,
-    EntriesUnavailable,
-    InvariantBroken,
-    RaftStorageError,
-)
-from coordinator.raft.messages import NO_LIMIT, all_normal, entries_size, limit_size
-from coordinator.raft.storage import Storage
-from coordinator.raft.unstable import Unstable
-from coordinator.wire.raft import Entry, Snapshot
+from msgspec import Struct
+
+from coordinator.wire.raft import Entry, HardState, Snapshot
+
+_term_of = attrgetter("term")
 
 
-class RaftLog:
-    """The log of one member, with the positions commit and apply have reached."""
+class LogInconsistent(Exception):
+    """The log lacks entries that this member has confirmed. The member must stop."""
 
-    __slots__ = (
-        "_handed_out",
-        "applied",
-        "applying",
-        "applying_paused",
-        "applying_size",
-        "applying_size_max",
-        "committed",
-        "last_index",
-        "last_term",
-        "storage",
-        "unstable",
-    )
 
-    storage: Storage
-    unstable: Unstable
-    last_index: int
-    """Index of the last entry. Kept here because only the core moves it: storage follows."""
-    last_term: int
-    """Term of the last entry."""
-    committed: int
-    """Highest index known to be on a quorum."""
-    applying: int
-    """Highest index handed out to be applied."""
-    applied: int
-    """Highest index the state machine has confirmed."""
-    applying_size_max: int
-    """Bytes of entries that may be handed out and not confirmed."""
-    applying_size: int
-    """Bytes of entries handed out and not confirmed."""
-    applying_paused: bool
-    """Whether the limit has been reached, or the next entry would exceed it."""
+class Append(Struct, gc=False):
+    """One atomic write to the disk.
 
-    def __init__(self, storage: Storage, applying_size_max: int = NO_LIMIT) -> None:
-        """Start where storage ends, with nothing committed beyond its snapshot."""
-        self.storage = storage
-        self.last_index = storage.last_index()
-        self.last_term = storage.term(self.last_index)
-        self.unstable = Unstable(self.last_index + 1)
-        self.committed = self.applying = self.applied = storage.first_index() - 1
-        self.applying_size_max = applying_size_max
-        self.applying_size = 0
-        # Last index and size of every bundle of entries handed out and not confirmed.
-        self._handed_out: deque[tuple[int, int]] = deque()
-        self.applying_paused = False
+    Attributes:
+        entries: Replace the stored entries from the index of the first one on.
+        hard_state: The term, the vote and the commit index.
+        snapshot: Replaces the whole stored log, before ``entries`` are added.
+    """
+
+    entries: list[Entry]
+    hard_state: HardState
+    snapshot: Snapshot | None = None
+
+
+class Log:
+    """The entries that have not been trimmed, whether they are durable yet or not.
+
+    Only the core changes a log. Its owner may read it, and calls `trim`.
+
+    Args:
+        base_index: The last index that was trimmed, or replaced by a snapshot.
+        base_term: The term of that entry.
+        entries: The stored entries that follow it.
+        committed: The stored commit index.
+        applied: The last index that the state machine contains.
+
+    Attributes:
+        durable: The disk equals this log up to here, and no pending write will change that.
+        committed: No leader will ever replace the entries up to here.
+        applied: The state machine has applied the entries up to here.
+        changes: The indexes of the membership changes that are not applied yet.
+        needs_write: Whether `submit` is due. A new commit index alone is not worth a sync, because
+            the next leader finds it again (§3.8).
+
+    Raises:
+        LogInconsistent: The stored entries have a gap, or end before the commit index.
+    """
+
+    def __init__(
+        self, base_index: int, base_term: int, entries: list[Entry], *, committed: int, applied: int
+    ) -> None:
+        self.base_index = self.last_index = base_index
+        self.base_term = self.last_term = base_term
+        self.committed = max(committed, applied)
+        self.applied = self._delivered = applied
+        self.changes: list[int] = []
+        self._entries: list[Entry] = []
+        self._offsets = [0]
+        """A running total of payload bytes: one value for the base, and one for each entry."""
+        if entries:
+            self.extend(entries)
+        if not base_index <= applied <= self.committed <= self.last_index:
+            raise LogInconsistent(
+                f"the log holds entries {base_index + 1} to {self.last_index}, but the state is at "
+                f"{applied} and the commit index is {self.committed}"
+            )
+        self.durable = self._submitted = self.last_index
+        self.needs_write = False
+        self._snapshot: Snapshot | None = None
+        """An installed snapshot that has not been submitted to the disk."""
+        self._writes: deque[int] = deque()
+        """For each write in flight, the value that `durable` has once it completes."""
 
     # Reading.
 
-    def first_index(self) -> int:
-        """Return the index of the first entry that can be read."""
-        snapshot = self.unstable.snapshot
-        if snapshot is not None:
-            return snapshot.metadata.index + 1
-        return self.storage.first_index()
+    def term_at(self, index: int) -> int:
+        """Return the term of an entry from `base_index` to `last_index`."""
+        position = index - self.base_index
+        return self._entries[position - 1].term if position else self.base_term
 
-    def term(self, index: int) -> int:
-        """Return the term of an entry in [first_index - 1, last_index].
+    def entries_after(self, index: int, bytes_max: int | None = None) -> list[Entry]:
+        """Return the entries that follow an index. The first may exceed ``bytes_max`` by itself."""
+        start = index - self.base_index
+        offsets = self._offsets
+        if bytes_max is None or offsets[-1] - offsets[start] <= bytes_max:
+            return self._entries[start:]
+        end = bisect_right(offsets, offsets[start] + bytes_max) - 1
+        return self._entries[start : max(end, start + 1)]
+
+    def bytes_between(self, after: int, last: int) -> int:
+        """Return the payload size of the entries that follow ``after``, up to ``last``."""
+        return self._offsets[last - self.base_index] - self._offsets[after - self.base_index]
+
+    def last_possible_match(self, index: int, term: int) -> int:
+        """Return the last index at which this log can match one that has ``term`` at ``index``.
+
+        Terms never fall along a log, so the other log has no higher term before that index. This
+        skips whole terms of conflicting entries (§3.5). The result is below `base_index` if the
+        logs can agree only in the trimmed part.
+        """
+        if index < self.base_index or term < self.base_term:
+            return min(index, self.base_index - 1)
+        end = min(index, self.last_index) - self.base_index
+        return self.base_index + bisect_right(self._entries, term, hi=end, key=_term_of)
+
+    # Changing the entries.
+
+    def extend(self, entries: list[Entry]) -> None:
+        """Add one or more entries to the end.
 
         Raises:
-            EntriesCompacted: The entry lies before that range.
-            EntriesUnavailable: The entry lies after it.
+            LogInconsistent: They do not continue the log.
         """
-        if index == self.last_index:
-            return self.last_term
-        unstable = self.unstable
-        if index >= unstable.offset or unstable.snapshot is not None:
-            term = unstable.term(index)
-            if term:
-                return term
-            if index > self.last_index:
-                raise EntriesUnavailable
-            # Whatever storage still has before the snapshot is about to go.
-            raise EntriesCompacted
-        return self.storage.term(index)
-
-    def term_or_zero(self, index: int) -> int:
-        """Return the term of an entry; 0 if it cannot be read, which is the term of no entry."""
-        try:
-            return self.term(index)
-        except RaftStorageError:
-            return 0
-
-    def match_term(self, index: int, term: int) -> bool:
-        """Whether the entry at an index exists and has this term."""
-        try:
-            return self.term(index) == term
-        except RaftStorageError:
-            return False
-
-    def is_up_to_date(self, index: int, term: int) -> bool:
-        """Whether a log that ends there is at least as good as this one (Raft thesis §3.6.1)."""
-        return term > self.last_term or (term == self.last_term and index >= self.last_index)
-
-    def entries(self, lo: int, size_max: int) -> list[Entry]:
-        """Return the entries from an index on, up to a number of bytes.
-
-        Raises:
-            EntriesCompacted: The first of them has been compacted away.
-        """
-        if lo > self.last_index:
-            return []
-        return self.slice(lo, self.last_index + 1, size_max)
-
-    def slice(self, lo: int, hi: int, size_max: int = NO_LIMIT) -> list[Entry]:
-        """Return the entries with indexes in [lo, hi), up to a number of bytes but at least one.
-
-        Raises:
-            EntriesCompacted: The first of them has been compacted away.
-            InvariantBroken: The range exceeds the log, or storage does not have what it confirmed.
-        """
-        offset = self.unstable.offset
-        if not lo <= hi <= self.last_index + 1:
-            raise InvariantBroken(
-                f"entries [{lo},{hi}) extend past the last index {self.last_index}"
-            )
-        if lo >= offset:
-            entries = self.unstable.entries[lo - offset : hi - offset]
-            return limit_size(entries, size_max) if hi - lo > 1 else entries
-        if self.unstable.snapshot is not None:
-            raise EntriesCompacted
-        if lo == hi:
-            return []
-        cut = min(hi, offset)
-        try:
-            stored = self.storage.entries(lo, cut, size_max)
-        except EntriesUnavailable as error:
-            raise InvariantBroken(f"entries [{lo},{cut}) are unavailable from storage") from error
-        # Fewer than asked for: the limit has been reached within storage.
-        if hi <= offset or len(stored) < cut - lo:
-            return stored
-        if size_max >= NO_LIMIT:
-            return stored + self.unstable.slice(offset, hi)
-        size = entries_size(stored)
-        if size >= size_max:
-            return stored
-        rest = limit_size(self.unstable.slice(offset, hi), size_max - size)
-        # `limit_size` returns at least one entry, even if that does not fit.
-        if len(rest) == 1 and size + entries_size(rest) > size_max:
-            return stored
-        return stored + rest
-
-    def snapshot(self) -> Snapshot:
-        """Return the latest snapshot.
-
-        Raises:
-            SnapshotTemporarilyUnavailable: Storage is preparing one.
-        """
-        return self.unstable.snapshot or self.storage.snapshot()
-
-    # Appending.
-
-    def append(self, entries: list[Entry]) -> int:
-        """Append entries, replacing uncommitted ones at their indexes. Returns the last index."""
-        if not entries:
-            return self.last_index
-        if entries[0].index <= self.committed:
-            raise InvariantBroken(
-                f"cannot append at {entries[0].index}: the log is committed up to {self.committed}"
-            )
-        self.unstable.truncate_and_append(entries)
         last = entries[-1]
+        if last.index != self.last_index + len(entries):
+            raise LogInconsistent(
+                f"{len(entries)} entries that end at {last.index} cannot follow {self.last_index}"
+            )
+        self._entries += entries
         self.last_index = last.index
         self.last_term = last.term
-        return last.index
-
-    def maybe_append(
-        self, prev_index: int, prev_term: int, entries: list[Entry], committed: int
-    ) -> int | None:
-        """Append what a leader sent, if it fits (Raft thesis §3.5).
-
-        Entries are replaced only from the first conflict on: a message that arrives late or twice
-        must not cut off what has been acknowledged since.
-
-        Args:
-            prev_index: Index of the entry before them.
-            prev_term: Term that entry has in the leader's log.
-            entries: Consecutive entries after it, possibly none.
-            committed: The leader's commit index.
-
-        Returns:
-            The index of the last of them, or None if the entry before them does not match.
-        """
-        at_end = prev_index == self.last_index
-        if prev_term != self.last_term if at_end else not self.match_term(prev_index, prev_term):
-            return None
-        last_new = prev_index + len(entries)
-        if entries:
-            # Nothing can conflict with entries that begin where this log ends.
-            conflict = prev_index + 1 if at_end else self.find_conflict(entries)
-            if conflict:
-                if conflict <= self.committed:
-                    raise InvariantBroken(
-                        f"entry {conflict} conflicts with the log, "
-                        f"which is committed up to {self.committed}"
-                    )
-                self.append(entries[conflict - prev_index - 1 :])
-        if committed > self.committed:
-            self.commit_to(min(committed, last_new))
-        return last_new
-
-    def find_conflict(self, entries: list[Entry]) -> int:
-        """Return the index of the first entry that is not in the log with that term, or 0."""
+        self.needs_write = True
+        offsets = self._offsets
         for entry in entries:
-            if not self.match_term(entry.index, entry.term):
-                return entry.index
-        return 0
+            offsets.append(offsets[-1] + len(entry.data))
+            if entry.type and entry.index > self.applied:
+                self._note_change(entry.index)
 
-    def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """Guess where this log ends matching another one that has `term` at `index`.
+    def _note_change(self, index: int) -> None:
+        # A leader appends a change only when the previous one is committed (S22). The stored commit
+        # index may lag, so a restarted member could otherwise be two changes behind (S23).
+        if self.changes:
+            self.commit(self.changes[-1])
+        self.changes.append(index)
 
-        Terms never fall along a log, so entries of a higher term cannot match: they are skipped, a
-        whole term at a time from the other side's point of view.
+    def merge(self, entries: list[Entry]) -> None:
+        """Add the leader's entries, whose predecessor is known to match.
 
-        Returns:
-            The highest index up to `index` whose term is at most `term`, and that term. The term is
-            0, and the index only a guess, if it cannot be read.
+        Entries that are present already stay, and so do those after them. The message may be an old
+        one, and this member may have acknowledged more since (S8).
         """
-        while index > 0:
-            try:
-                ours = self.term(index)
-            except RaftStorageError:
-                return index, 0
-            if ours <= term:
-                return index, ours
-            index -= 1
-        return 0, 0
+        for entry in entries:
+            if entry.index <= self.last_index:
+                if self.term_at(entry.index) == entry.term:
+                    continue
+                self._truncate(entry.index - 1)
+            self.extend(entries[entry.index - entries[0].index :])
+            return
 
-    # Committing and applying.
+    def _truncate(self, last_kept: int) -> None:
+        assert last_kept >= self.committed, (last_kept, self.committed)
+        count = last_kept - self.base_index
+        del self._entries[count:]
+        del self._offsets[count + 1 :]
+        self.last_index = last_kept
+        self.last_term = self.term_at(last_kept)
+        self.changes = [index for index in self.changes if index <= last_kept]
+        self._distrust_disk_after(last_kept)
 
-    def commit_to(self, index: int) -> None:
-        """Move the commit index forward, never back.
+    def _distrust_disk_after(self, index: int) -> None:
+        """Note that the disk has, or is about to get, obsolete entries after an index (S19)."""
+        self.durable = min(self.durable, index)
+        self._submitted = min(self._submitted, index)
+        self._writes = deque(min(last, index) for last in self._writes)
+
+    def install(self, snapshot: Snapshot) -> None:
+        """Replace the whole log by a snapshot (S14)."""
+        index = snapshot.metadata.index
+        self._entries = []
+        self._offsets = [0]
+        self.changes = []
+        self.base_index = self.last_index = index
+        self.base_term = self.last_term = snapshot.metadata.term
+        self.committed = self.applied = self._delivered = index
+        # Nothing is acknowledged or applied until the snapshot itself is durable.
+        self._distrust_disk_after(0)
+        self._submitted = index
+        self._snapshot = snapshot
+        self.needs_write = True
+
+    def trim(self, index: int) -> None:
+        """Forget the entries up to an index that the state machine has applied."""
+        index = min(index, self.durable)
+        if index > self.base_index:
+            self.mark_applied(index)
+            self.base_term = self.term_at(index)
+            del self._entries[: index - self.base_index]
+            del self._offsets[: index - self.base_index]
+            self.base_index = index
+
+    # The disk.
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether every change to the log is durable."""
+        return self.durable == self.last_index
+
+    def submit(self, term: int, vote: int) -> Append:
+        """Return the write that brings the disk up to date, with the current term and vote."""
+        self.needs_write = False
+        entries = self._entries[self._submitted - self.base_index :]
+        append = Append(entries, HardState(term, vote, self.committed), self._snapshot)
+        self._snapshot = None
+        self._submitted = self.last_index
+        self._writes.append(self.last_index)
+        return append
+
+    def finish_write(self) -> None:
+        """Note that the oldest write in flight is durable."""
+        self.durable = self._writes.popleft()
+
+    # The state machine.
+
+    def commit(self, index: int) -> None:
+        """Raise the commit index; a lower value has no effect.
 
         Raises:
-            InvariantBroken: The log does not reach that far: it has lost what it had acknowledged.
+            LogInconsistent: The log ends before that index.
         """
         if index > self.committed:
             if index > self.last_index:
-                raise InvariantBroken(
-                    f"cannot commit index {index}: the log ends at {self.last_index}. "
-                    "Was the raft log corrupted, truncated, or lost?"
+                raise LogInconsistent(
+                    f"entry {index} is committed, but the log ends at {self.last_index}: "
+                    "the disk has lost entries that this member had acknowledged"
                 )
             self.committed = index
 
-    def maybe_commit(self, index: int, term: int) -> bool:
-        """Advance the commit index to an entry, if it has this term (Raft thesis §3.6.2)."""
-        # Term 0 belongs to no entry; a comparison must not succeed because neither side has one.
-        if index > self.committed and term and self.match_term(index, term):
-            self.commit_to(index)
-            return True
-        return False
+    def take_committed(self) -> list[Entry]:
+        """Return the entries that have become ready to be applied.
 
-    def has_next_committed(self, allow_unstable: bool) -> bool:
-        """Whether `hand_out_committed` would return anything."""
-        if self.applying >= self.committed or self.applying_paused:
-            return False
-        # A pending snapshot is applied before any further entries.
-        if self.unstable.snapshot is not None:
-            return False
-        return allow_unstable or self.applying < self.unstable.offset - 1
-
-    def hand_out_committed(self, allow_unstable: bool) -> list[Entry]:
-        """Return committed entries that have not been handed out, up to the limit of bytes.
-
-        Args:
-            allow_unstable: Whether entries may be among them that are not durable here yet.
+        They must be durable here too, so that the stored state is never ahead of the log (S20).
+        They are in memory anyway, so their number needs no limit.
         """
-        if not self.has_next_committed(allow_unstable):
+        start = self._delivered
+        end = self.committed if self.committed < self.durable else self.durable
+        if end <= start:
             return []
-        end = self.committed
-        if not allow_unstable:
-            end = min(end, self.unstable.offset - 1)
-        left = self.applying_size_max - self.applying_size
-        if left <= 0:
-            raise InvariantBroken(
-                f"the size limit for applying entries must be positive, not {left}"
-            )
-        try:
-            entries = self.slice(self.applying + 1, end + 1, left)
-        except RaftStorageError as error:
-            raise InvariantBroken("committed entries cannot be read") from error
-        self.applying = index = entries[-1].index
-        if self.applying_size_max < NO_LIMIT:
-            size = entries_size(entries)
-            self._handed_out.append((index, size))
-            self.applying_size += size
-        # Either the limit is reached, or what is handed out stops short of what could have been:
-        # then the next entry would have exceeded it.
-        self.applying_paused = index < end or self.applying_size >= self.applying_size_max
-        return entries
+        self._delivered = end
+        return self._entries[start - self.base_index : end - self.base_index]
 
-    def confirm_handed_out(self, index: int) -> None:
-        """Take entries up to an index off what has been handed out and not confirmed."""
-        handed_out = self._handed_out
-        while handed_out and handed_out[0][0] <= index:
-            self.applying_size -= handed_out.popleft()[1]
-
-    def applied_to(self, index: int) -> None:
-        """Record that the state machine has applied everything up to an index.
-
-        Raises:
-            InvariantBroken: It had applied more already, or more than was committed.
-        """
-        if not self.applied <= index <= self.committed:
-            raise InvariantBroken(
-                f"cannot mark index {index} as applied: it must be "
-                f"from {self.applied} (last applied) to {self.committed} (last committed)"
-            )
-        self.applied = index
-        if self.applying < index:
-            self.applying = index
-        self.applying_paused = self.applying_size >= self.applying_size_max
-
-    def has_unapplied_conf_change(self) -> bool:
-        """Whether a configuration change has been committed here but not applied."""
-        lo, hi = self.applied + 1, self.committed + 1
-        while lo < hi:
-            # Page by page: there may be far more than fits into memory.
-            page = self.slice(lo, hi, self.applying_size_max)
-            if not all_normal(page):
-                return True
-            lo += len(page)
-        return False
-
-    # Storage.
-
-    def restore(self, snapshot: Snapshot) -> None:
-        """Replace the whole log by a snapshot, which by its nature is committed."""
-        metadata = snapshot.metadata
-        self.unstable.restore(snapshot)
-        self.committed = metadata.index
-        self.last_index = metadata.index
-        self.last_term = metadata.term
+    def mark_applied(self, index: int) -> None:
+        """Note that the state machine contains all entries up to a committed index."""
+        if index > self.applied:
+            self.applied = index
+            if index > self._delivered:  # The state was replaced by that of another member.
+                self._delivered = index
+            if self.changes:
+                self.changes = [change for change in self.changes if change > index]

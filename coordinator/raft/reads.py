@@ -1,71 +1,73 @@
-"""How a leader receives, confirms and answers reads (Raft thesis §6.4)."""
+"""Linearizable reads at the leader, without a log entry and without trusting a clock (§6.4).
 
-from coordinator.raft.config import ReadOnlyOption
-from coordinator.raft.core import Raft
-from coordinator.raft.messages import NO_ONE
-from coordinator.raft.ready import ReadState
-from coordinator.raft.replication import broadcast_heartbeat
-from coordinator.wire.raft import Message, MessageType
+A read may be served from any state that includes the *read index*. The leader's commit index is
+such an index, if no later leader existed when the read began. A majority proves that by answering a
+round of heartbeats in this term, because a later leader needs the vote of one of them.
+"""
 
+from __future__ import annotations
 
-def on_read_index(raft: Raft, message: Message) -> None:
-    """Handle a request for a read index."""
-    if len(message.entries) != 1:
-        raft.logger.error("%x invalid MSG_READ_INDEX from %x", raft.id, message.from_)
-    elif raft.tracker.decides_alone(raft.id):
-        # No one else could have been elected.
-        _answer(raft, message, raft.log.committed)
-    elif raft.committed_in_term():
-        _ask_quorum(raft, message)
-    elif len(raft.pending_reads) < raft.config.max_pending_reads:
-        # A new leader does not know yet how far its predecessors have committed.
-        raft.pending_reads.append(message)
-    else:
-        raft.logger.warning("%x too many reads waiting, dropping one", raft.id)
+from collections import deque
+from typing import Final, NamedTuple
+
+WAITING_MAX: Final = 4096
+"""Further requests are dropped, and retried by their senders. A member sends one at a time."""
 
 
-def _ask_quorum(raft: Raft, message: Message) -> None:
-    commit = raft.log.committed
-    reads = raft.read_only
-    if reads.option == ReadOnlyOption.LEASE_BASED:
-        _answer(raft, message, commit)
-        return
-    if not reads.add(message, commit):
-        raft.logger.warning("%x too many reads waiting, dropping one", raft.id)
-        return
-    reads.receive_ack(raft.id, reads.heartbeat_context())
-    broadcast_heartbeat(raft)
+class Read(NamedTuple):
+    """A request for a read index.
+
+    Attributes:
+        member: The member that asks, which may be the leader.
+        context: Identifies the request for that member.
+        read_index: The answer.
+        round_number: The round of heartbeats that must be confirmed first; 0 for none.
+    """
+
+    member: int
+    context: bytes
+    read_index: int
+    round_number: int
 
 
-def confirm_reads(raft: Raft, message: Message) -> None:
-    """Count the answer to a heartbeat, and answer the reads that a quorum has confirmed by now."""
-    reads = raft.read_only
-    if reads.option != ReadOnlyOption.SAFE:
-        return
-    reads.receive_ack(message.from_, message.context)
-    for request, commit in reads.advance(raft.tracker.config):
-        _answer(raft, request, commit)
+class Reads:
+    """The requests that a leader may not answer yet.
 
+    Attributes:
+        waiting: The requests, ordered by their rounds.
+        round_number: The number that heartbeats carry. An answer confirms earlier rounds as well.
+    """
 
-def release_pending_reads(raft: Raft) -> None:
-    """Start confirming the reads that waited for the first commit of this term."""
-    if not raft.pending_reads or not raft.committed_in_term():
-        return
-    waiting = raft.pending_reads
-    raft.pending_reads = []
-    for message in waiting:
-        _ask_quorum(raft, message)
+    def __init__(self) -> None:
+        self.waiting: deque[Read] = deque()
+        self.round_number = 0
+        self._is_round_due = False
 
+    def add(self, member: int, context: bytes, read_index: int, *, is_confirmed: bool) -> None:
+        """Queue a request. Unless it is confirmed already, it waits for the next round.
 
-def _answer(raft: Raft, request: Message, index: int) -> None:
-    if request.from_ in (NO_ONE, raft.id):
-        raft.read_states.append(ReadState(index, request.entries[0].data))
-        return
-    raft.send(
-        Message(
-            MessageType.MSG_READ_INDEX_RESP,
-            request.from_,
-            index=index,
-            entries=request.entries,
-        )
-    )
+        A round that has begun does not do: its answers may be older than the request (S28).
+        """
+        if len(self.waiting) >= WAITING_MAX:
+            return
+        if is_confirmed:
+            # It overtakes the others, which wait for a round trip.
+            self.waiting.appendleft(Read(member, context, read_index, 0))
+        else:
+            self.waiting.append(Read(member, context, read_index, self.round_number + 1))
+            self._is_round_due = True
+
+    def start_round(self) -> bool:
+        """Start one round for all requests since the last; return False if there were none."""
+        if not self._is_round_due:
+            return False
+        self._is_round_due = False
+        self.round_number += 1
+        return True
+
+    def take_confirmed(self, confirmed_round: int) -> list[Read]:
+        """Remove and return the requests that a round, confirmed by a majority, has settled."""
+        waiting, confirmed = self.waiting, []
+        while waiting and waiting[0].round_number <= confirmed_round:
+            confirmed.append(waiting.popleft())
+        return confirmed

@@ -1,123 +1,173 @@
-"""How a leader sends entries, snapshots and heartbeats (Raft thesis §3.5, §5, §10.2)."""
+"""The leader's stream of entries to one follower: pipelining, flow control and repair (§3.5).
 
-from coordinator.raft.core import Raft
-from coordinator.raft.errors import (
-    InvariantBroken,
-    RaftStorageError,
-    SnapshotTemporarilyUnavailable,
-)
-from coordinator.raft.messages import payloads_size
-from coordinator.raft.progress import REPLICATE, SNAPSHOT, FollowerProgress
-from coordinator.wire.raft import Entry, Message, MessageType
+The leader assumes that a follower has everything that was sent to it, and sends each entry without
+waiting for the previous answer (§10.2.2). When that proves wrong, it stops, and *searches* for the
+end of the common prefix. It searches with *probes*, which are appends without entries, so a slow
+link never carries repeated copies of an entry.
 
-MSG_APP = MessageType.MSG_APP
+Only `match` and `confirmed_round` affect safety. A mistake in anything else costs time.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from coordinator.wire.raft import Message, MessageType
+
+if TYPE_CHECKING:
+    from coordinator.raft.log import Log
+    from coordinator.wire.raft import Entry
+
+MESSAGE_BYTES_MAX: Final = 1 << 20
+"""The payload of one append. A larger entry is sent by itself."""
+WINDOW_BYTES: Final = 16 << 20
+"""With this much unacknowledged payload, a follower gets no more entries."""
+WINDOW_MESSAGES: Final = 256
+"""The same limit, in appends."""
+
+_APPEND: Final = MessageType.MSG_APP
 
 
-def maybe_send_append(
-    raft: Raft, to: int, progress: FollowerProgress, *, if_empty: bool, with_entries: bool = True
-) -> bool:
-    """Send the next entries to a follower, if its window has room. Returns whether a message left.
+class Replication:
+    """What the leader knows about one follower, and what it has to send to it.
 
     Args:
-        raft: The leader.
-        to: The follower.
-        progress: The follower's progress.
-        if_empty: Whether to send a message without entries, which conveys the commit index.
-        with_entries: False sends an empty message even if the follower lacks entries.
+        member: The follower.
+        leader: The leader's id.
+        term: The leader's term.
+        log: The leader's log.
+
+    Attributes:
+        match: The follower has durably stored the leader's log up to here.
+        is_searching: Whether the stream has stopped until the follower confirms its position.
+        silent_ticks: The time since the follower's last answer.
+        confirmed_round: The last round of heartbeats that the follower has answered.
     """
-    if progress.flow_paused or progress.state is SNAPSHOT:
+
+    def __init__(self, member: int, leader: int, term: int, log: Log) -> None:
+        self.member = member
+        self.match = 0
+        self.is_searching = False
+        self.silent_ticks = 0
+        self.confirmed_round = 0
+        self._leader = leader
+        self._term = term
+        self._log = log
+        self._sent = log.last_index
+        """The index that the next append follows."""
+        self._sent_commit = 0
+        self._window: deque[tuple[int, int]] = deque()
+        """The last index and the payload size of each unacknowledged append."""
+        self._window_bytes = 0
+        self._is_probe_due = False
+        self._may_probe = True
+        self._snapshot_index = 0
+        """The index of the snapshot that is being transferred; 0 for none."""
+
+    # Events.
+
+    def tick(self) -> None:
+        """Count a tick."""
+        self.silent_ticks += 1
+        self._may_probe = True
+
+    def acknowledge(self, index: int) -> None:
+        """Handle an acknowledgment, which may be old or repeated."""
+        self.silent_ticks = 0
+        if index > self.match:
+            self.match = index
+            window = self._window
+            while window and window[0][0] <= index:
+                self._window_bytes -= window.popleft()[1]
+        if index >= self._sent:
+            self._sent = index
+            # An old acknowledgment must not end the wait for a snapshot that is still needed.
+            if index >= self._log.base_index:
+                self.is_searching = self._is_probe_due = False
+                self._snapshot_index = 0
+
+    def reject(self, message: Message) -> None:
+        """Handle a rejection: continue the search from the follower's hint."""
+        self.silent_ticks = 0
+        # After one lost append, the follower rejects all later ones. Only the first counts.
+        if message.index <= self.match or (self.is_searching and message.index != self._sent):
+            return
+        position = min(message.reject_hint, message.index - 1)
+        if message.log_term:
+            position = self._log.last_possible_match(position, message.log_term)
+        self._search_from(max(position, self.match))
+        self._is_probe_due = True
+
+    def answer_heartbeat(self, round_number: int) -> None:
+        """Handle the answer to a heartbeat, and find out whether something was lost."""
+        self.silent_ticks = 0
+        self.confirmed_round = max(self.confirmed_round, round_number)
+        # Every read causes heartbeats, so probes are limited to one in each tick.
+        if self._may_probe and self.match < self._log.last_index:
+            self._may_probe = False
+            self._is_probe_due = True
+
+    def report_loss(self) -> None:
+        """Stop the stream, because a message did not reach the follower."""
+        if self.match < self._sent:
+            self._search_from(self._sent)
+
+    def finish_snapshot(self) -> None:
+        """Ask the follower whether it has the snapshot. Even a failed transfer may have arrived."""
+        if self._snapshot_index:
+            self._search_from(self._snapshot_index)
+            self._snapshot_index = 0
+
+    def _search_from(self, index: int) -> None:
+        self.is_searching = True
+        self._is_probe_due = False
+        self._sent = index
+        self._window.clear()
+        self._window_bytes = 0
+
+    # Output.
+
+    def collect(self, messages: list[Message]) -> bool:
+        """Add the appends that are due; return whether the follower needs a snapshot instead."""
+        log = self._log
+        if self._snapshot_index:
+            return False
+        if not self.is_searching:
+            while (
+                self._sent < log.last_index
+                and len(self._window) < WINDOW_MESSAGES
+                and self._window_bytes < WINDOW_BYTES
+            ):
+                if self._sent < log.base_index:
+                    return True
+                self._send(log.entries_after(self._sent, MESSAGE_BYTES_MAX), messages)
+            # Announce a commit at once, unless the follower has none of the entries that it covers.
+            if self._sent_commit < log.committed and self._sent_commit < self._sent:
+                self._is_probe_due = True
+        if self._is_probe_due:
+            if self._sent < log.base_index:
+                return True
+            self._send([], messages)
         return False
-    log = raft.log
-    prev = progress.next - 1
-    if prev == log.last_index and not if_empty:
-        return False
-    entries: list[Entry] = []
-    try:
-        prev_term = log.last_term if prev == log.last_index else log.term(prev)
-        # While the window is full, only empty messages go out. If everything in it has been lost,
-        # one of them gets through in the end, and its answer empties the window.
-        if (
-            with_entries
-            and prev < log.last_index
-            and (progress.state is not REPLICATE or not progress.inflights.full())
-        ):
-            entries = log.slice(prev + 1, log.last_index + 1, raft.max_msg_size)
-    except RaftStorageError:
-        return _maybe_send_snapshot(raft, to, progress)
-    if not entries and not if_empty:
-        return False
-    raft.msgs.append(
-        Message(
-            MSG_APP,
-            to,
-            raft.id,
-            raft.term,
-            log_term=prev_term,
-            index=prev,
-            entries=entries,
-            commit=log.committed,
+
+    def _send(self, entries: list[Entry], messages: list[Message]) -> None:
+        log, after = self._log, self._sent
+        commit = self._sent_commit = log.committed
+        after_term = log.term_at(after)
+        messages.append(
+            Message(
+                _APPEND, self.member, self._leader, self._term, after_term, after, entries, commit
+            )
         )
-    )
-    size = payloads_size(entries) if progress.inflights.bytes_max and entries else 0
-    progress.sent_entries(len(entries), size)
-    progress.sent_commit = log.committed
-    return True
+        self._is_probe_due = False  # Any append serves as a probe.
+        if entries:
+            last = self._sent = after + len(entries)
+            size = log.bytes_between(after, last)
+            self._window.append((last, size))
+            self._window_bytes += size
 
-
-def _maybe_send_snapshot(raft: Raft, to: int, progress: FollowerProgress) -> bool:
-    """Send the latest snapshot to a follower, if that was recently active."""
-    if not progress.recent_active:
-        raft.logger.debug("%x sends no snapshot to %x: not recently active", raft.id, to)
-        return False
-    try:
-        snapshot = raft.log.snapshot()
-    except SnapshotTemporarilyUnavailable:
-        raft.logger.debug("%x has no snapshot for %x yet", raft.id, to)
-        return False
-    index = snapshot.metadata.index
-    if index == 0:
-        raise InvariantBroken("an empty snapshot cannot be sent")
-    progress.become_snapshot(index)
-    raft.logger.debug("%x sent snapshot at %d to %x [%s]", raft.id, index, to, progress)
-    raft.send(Message(MessageType.MSG_SNAP, to, snapshot=snapshot))
-    return True
-
-
-def send_append(raft: Raft, to: int) -> None:
-    """Send the next entries to a follower, or at least the commit index."""
-    maybe_send_append(raft, to, raft.tracker.progress[to], if_empty=True)
-
-
-def broadcast_append(raft: Raft) -> None:
-    """Send the next entries, or at least the commit index, to everyone else."""
-    own = raft.id
-    for member, progress in raft.tracker.progress.items():
-        if member != own:
-            maybe_send_append(raft, member, progress, if_empty=True)
-
-
-def broadcast_new_entries(raft: Raft) -> None:
-    """Send the next entries to everyone else who lacks any."""
-    own = raft.id
-    for member, progress in raft.tracker.progress.items():
-        if member != own:
-            maybe_send_append(raft, member, progress, if_empty=False)
-
-
-def broadcast_heartbeat(raft: Raft) -> None:
-    """Send a heartbeat to everyone else; it also asks them to confirm the reads waiting."""
-    context = raft.read_only.heartbeat_context()
-    own = raft.id
-    for member, progress in raft.tracker.progress.items():
-        if member == own:
-            continue
-        # A follower must not commit what it may not have: its log is known up to `match` only.
-        commit = min(progress.match, raft.log.committed)
-        raft.send(Message(MessageType.MSG_HEARTBEAT, member, commit=commit, context=context))
-        progress.sent_commit = commit
-
-
-def send_timeout_now(raft: Raft, to: int) -> None:
-    """Tell the chosen successor to stand for election at once (Raft thesis §3.10)."""
-    raft.read_only.forfeit_lease()
-    raft.send(Message(MessageType.MSG_TIMEOUT_NOW, to))
+    def start_snapshot(self, index: int) -> None:
+        """Send no appends until the transfer of a snapshot has ended."""
+        self._search_from(self._sent)
+        self._snapshot_index = index

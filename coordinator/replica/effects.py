@@ -1,4 +1,4 @@
-"""The inputs and outputs of a replica: proposals, reads and appends."""
+"""The inputs and outputs of a replica: proposals, reads and effects."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from coordinator.raft import Append
 from coordinator.state.keyspace.records import Events
 from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT, Envelope
-from coordinator.wire.raft import Entry, HardState, Message, Snapshot
+from coordinator.wire.raft import Message
 from coordinator_sdk.errors import (
     CoordinatorError,
     NoLeader,
@@ -88,18 +89,6 @@ def envelopes_of(proposals: list[Proposal], clock_ms: int) -> list[Envelope[Any]
         )
         for proposal in proposals
     ]
-
-
-class Append(Struct):
-    """Entries and state to make durable, and the messages to deliver afterwards."""
-
-    entries: list[Entry]
-    hard_state: HardState | None
-    snapshot: Snapshot | None
-    must_sync: bool
-    responses: list[Message]
-    alone: bool = False
-    """Whether this is the only member, so that the entries are committed once they are durable."""
 
 
 class Read(Struct, gc=False):

@@ -10,7 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from coordinator.replica.effects import Append, Effects, Proposal
+    from coordinator.raft import Append
+    from coordinator.replica.effects import Effects, Proposal
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.applied import Applied
     from coordinator.state.machine.machine import Machine

@@ -36,8 +36,8 @@ INTERPRETED: Final = {
     "state/keyspace/batches.py": "does little but make structs, and is slower compiled",
     "state/keyspace/space.py": "derives from a class that has a metaclass",
     "raft/__init__.py": "does nothing but import",
-    "raft/ready.py": "defines structs, of which mypyc ignores `gc=False`",
-    "raft/storage.py": "the replica's log derives from it, and is not compiled",
+    "raft/core.py": "defines a struct, of which mypyc ignores `gc=False`",
+    "raft/log.py": "defines a struct, of which mypyc ignores `gc=False`",
 }
 """What of these can't be compiled, or is no better for it."""
 

@@ -14,7 +14,7 @@ from coordinator.state.machine.requests import Outcome
 from coordinator.wire.peer import Forward, Placed, Renew, Renewed
 from coordinator_sdk.errors import CoordinatorError
 from tests.node.replicas import Replicas
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 PATIENCE_MS = 4000
 Thing = Forward | Placed | Renew | Renewed
@@ -165,11 +165,12 @@ class Exchange(Replicas):
 
     def depose(self, successor: int) -> None:
         """Cut the leader off, and let another be elected; the links still seem to be up."""
-        self.down = {self.leader.standing.id}
+        former = self.leader.standing.id
+        self.down = {former}
         for member, replica in self.by_id.items():
             if member not in self.down:
-                raw_of(replica).forget_leader()
-        raw_of(self.by_id[successor]).campaign()
+                core_of(replica).report_death(former)
+        core_of(self.by_id[successor]).campaign()
         self.settle()
         assert self.leader.standing.id == successor
 

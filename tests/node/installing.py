@@ -14,7 +14,8 @@ from coordinator.node.environment import DiskDirectory, Environment, SystemEnvir
 from coordinator.node.persistence import Persistence
 from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.snapshots.transfer import SnapshotReceiver
-from coordinator.replica.effects import Append, Proposal
+from coordinator.raft import Append
+from coordinator.replica.effects import Proposal
 from coordinator.state.keyspace.records import Events
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.machine.machine import Machine
@@ -32,7 +33,7 @@ from coordinator.wire.raft import (
 )
 from coordinator_sdk.protocol.kv import Put
 from tests.node.running import config
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.storage.memory import MemoryFiles, MemoryLog, open_memory_log
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore
 
@@ -192,8 +193,7 @@ class Target:
         while True:
             effects = self.replica.turn()
             for append in effects.appends:
-                if append.entries or append.snapshot or append.must_sync:
-                    await self.write(append)
+                await self.write(append)
                 if append.snapshot is not None:
                     await self.installation.commit(append)
                 self.replica.order.persisted(append)
@@ -204,7 +204,7 @@ class Target:
 
     async def lead(self) -> None:
         """Become the leader of the group of one."""
-        raw_of(self.replica).campaign()
+        core_of(self.replica).campaign()
         await self.turn()
         assert self.replica.is_leader
 

@@ -9,17 +9,15 @@ from coordinator.config import Config
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.membership_changes import Membership
 from coordinator.engines.raft.order import RaftOrder
-from coordinator.raft import RawNode
-from coordinator.raft.errors import StepPeerNotFound
+from coordinator.raft import Log
 from coordinator.replica.effects import Proposal
-from coordinator.replica.log import ReplicaLog
 from coordinator.replica.replica import Replica
 from coordinator.state.machine.members import Member
 from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT
-from coordinator.wire.raft import HardState, Snapshot, SnapshotMetadata
+from coordinator.wire.raft import HardState
 from coordinator_sdk.errors import error_from_wire
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.support.formats import new_machine
 
 TICK_MS = 100
@@ -48,22 +46,20 @@ class Replicas:
                 machine.members[each] = Member(
                     each, f"m{each}", [], each, format, [f"http://h{each}:1"]
                 )
-            storage = ReplicaLog()
-            storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(machine.conf_state, 1, 1)))
-            storage.set_hard_state(HardState(1, 0, 1))
-            raw = RawNode(boot.raft_config(Config(), member, storage, 1, member))
-            order = RaftOrder(raw, storage, incarnation=1)
+            log = Log(1, 1, [], committed=1, applied=1)
+            core = boot.build_core(Config(), member, machine, log, HardState(1), seed=member)
+            order = RaftOrder(core, incarnation=1)
             replica = Replica(order, machine, on_events=lambda *_: None)
             replica.set_time(self.now_ms, 0)
             self.by_id[member] = replica
             self.memberships[member] = Membership(
                 replica,
-                raw,
+                core,
                 is_linked=lambda other: other not in self.down,
                 schedule=lambda: None,
                 election_timeout_ms=1000,
             )
-        raw_of(self.by_id[1]).campaign()
+        core_of(self.by_id[1]).campaign()
         self.settle()
         assert self.leader.standing.id == 1
 
@@ -87,18 +83,13 @@ class Replicas:
                 while replica.apply():
                     pass
                 self.memberships[member].observe()
-                busy = (
-                    busy or bool(effects.appends or effects.messages) or raw_of(replica).has_ready()
-                )
+                busy = busy or bool(effects.appends or effects.messages) or replica.order.has_work
 
     def _deliver(self, sender: int, message: Any) -> None:
         receiver = self.by_id.get(message.to)
         if receiver is None or {sender, message.to} & self.down:
             return
-        try:
-            raw_of(receiver).step(message)
-        except StepPeerNotFound:
-            return  # An answer from one that has been removed meanwhile.
+        core_of(receiver).receive(message)
 
     def tick(self, count: int = 1) -> None:
         """Let time pass."""

@@ -13,7 +13,7 @@ from coordinator.storage import state
 from coordinator_sdk.protocol.kv import Compact, Put
 from tests.node.installing import MemoryEnvironment, Target, put
 from tests.node.running import running
-from tests.replica.raw import order_of
+from tests.replica.cores import log_of
 
 
 @pytest.mark.medium
@@ -105,8 +105,8 @@ async def test_the_log_in_memory_is_bounded_by_bytes(
             await put(target, 5)
             await target.persistence.flush()
             target.persistence.tick()
-            log = order_of(target.replica).log
-            entries = log.entries(log.first_index(), log.last_index() + 1)
+            log = log_of(target.replica)
+            entries = log.entries_after(log.base_index)
             kept.append(sum(len(entry.data) for entry in entries))
         return kept
 
@@ -126,8 +126,8 @@ async def test_a_single_member_keeps_no_log_in_memory(tmp_path: Path):
     await put(target, 50)
     await target.persistence.flush()
     target.persistence.tick()
-    log = order_of(target.replica).log
-    assert log.first_index() == target.machine.index + 1
+    log = log_of(target.replica)
+    assert log.base_index == target.machine.index
     await target.stop()
 
 

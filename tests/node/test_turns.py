@@ -13,7 +13,7 @@ from coordinator.storage.record import LogBatch
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Put
 from tests.node.replicas import Replicas
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 
 class Turning:
@@ -61,20 +61,20 @@ async def test_a_follower_acknowledges_entries_before_it_applies_earlier_ones():
     member, last = Turning(replica), replica.standing.last_index
     for _ in range(2):
         member.happened.clear()
-        raw_of(replica).step(_entries(replica, 1))
+        core_of(replica).receive(_entries(replica, 1))
         member.turns._run()
     assert member.happened == ["write 1", "MSG_APP_RESP", "apply"]
     assert replica.machine.index == last + 1
 
 
-async def test_a_follower_applies_a_commit_before_it_acknowledges_the_notice():
-    """Clients wait for the commit, while nothing waits for that acknowledgement."""
+async def test_a_follower_applies_a_commit_without_answering_the_notice():
+    """Nothing waits for that answer. A message without news is a probe, and does get one."""
     replica = Replicas(3).by_id[2]
     member = Turning(replica)
     for count in (1, 0, 0):
-        raw_of(replica).step(_entries(replica, count))
+        core_of(replica).receive(_entries(replica, count))
         member.turns._run()
-    assert member.happened == ["write 1", "MSG_APP_RESP", "apply", "MSG_APP_RESP", "MSG_APP_RESP"]
+    assert member.happened == ["write 1", "MSG_APP_RESP", "apply", "MSG_APP_RESP"]
 
 
 async def test_small_batches_are_written_inline():

@@ -15,7 +15,7 @@ from coordinator_sdk.testing import ClusterProcess
 from tests.releases.released import FORMATS, Release, some_releases_nightly, today, unpack
 from tests.releases.stored import check, contents, fill, open_backup, open_directory
 from tests.releases.upgrade import upgrade_under_load
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.support.formats import publish
 from tests.support.processes import START_SECONDS
 from tests.support.stepped import MEMBER, SteppedMember
@@ -26,7 +26,7 @@ def test_new_commands_wait_for_the_last_upgrade():
     """Until the last member is upgraded, a newer command is rejected with the names of the members
     still to upgrade, and never reaches the log; everything else keeps working."""
     member = SteppedMember(format=OLDEST)
-    machine, raw = member.machine, raw_of(member.replica)
+    machine, core = member.machine, core_of(member.replica)
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(member, MEMBER, FORMAT)
     publish(member, 8, OLDEST)
@@ -34,10 +34,10 @@ def test_new_commands_wait_for_the_last_upgrade():
     refused = formats.refusal(machine, later)
     assert isinstance(refused, UpgradeNeeded)
     assert refused.details["members"] == ["m8"]
-    before = raw.last_index
+    before = core.last_index
     member.replica.propose_internal(later, "test")
     member.settle()
-    assert raw.last_index == before
+    assert core.last_index == before
     member.execute(Put(b"k", b"v"))
     publish(member, 8, FORMAT)
     assert formats.refusal(machine, later) is None

@@ -16,15 +16,15 @@ from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import QUEUED
 from tests.replica import probe
+from tests.replica.cores import log_of
 from tests.replica.probe import PROBE, Do
-from tests.replica.raw import order_of
 from tests.support.stepped import TICK_MS, SteppedMember, state_of
 
 
 def expiries(member: SteppedMember) -> list[LeaseExpire]:
     """Give the expiry entries in the log, in order."""
-    log = order_of(member.replica).log
-    entries = log.entries(log.first_index(), log.last_index() + 1, 1 << 60)
+    log = log_of(member.replica)
+    entries = log.entries_after(log.base_index)
     bodies = [member.machine.codec.decode(entry.data).body for entry in entries if entry.data]
     return [body for body in bodies if isinstance(body, LeaseExpire)]
 

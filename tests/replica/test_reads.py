@@ -2,10 +2,9 @@
 
 import pytest
 
-from coordinator.raft.messages import NO_ONE
 from coordinator_sdk.errors import CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.support.stepped import SteppedMember
 
 
@@ -37,7 +36,7 @@ def test_read_after_a_crash_sees_what_was_acknowledged_before(saves: bool):
             member.save()
     member.crash()
     member.start(campaigns=False)
-    raw_of(member.replica).campaign()
+    core_of(member.replica).campaign()
     while not seen:
         member.replica.read(note)
         member.turn()
@@ -52,7 +51,7 @@ def test_a_read_without_a_leader_waits_and_then_fails():
     member.execute(Put(b"a", b"1"))
     member.stop()
     member.start(campaigns=False)
-    assert member.replica.standing.lead == NO_ONE
+    assert member.replica.standing.lead == 0
     answers: list[CoordinatorError | None] = []
     member.replica.read(answers.append)
     member.turn()
@@ -73,7 +72,7 @@ def test_a_process_pause_does_not_time_out_a_read():
     member.replica.set_time(member.now_ms, member.wall_ms)
     member.replica.tick(is_beat=False)
     assert not answers
-    raw_of(member.replica).campaign()
+    core_of(member.replica).campaign()
     member.settle()
     assert answers == [None]
 

@@ -7,7 +7,7 @@ from coordinator.wire.raft import Message, MessageType
 from coordinator_sdk.errors import NoLeader, Unavailable
 from coordinator_sdk.protocol.kv import Put
 from tests.node.replicas import TICK_MS
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of, forget_leader
 from tests.replica.watched import Watched
 
 PATIENCE_TICKS = 5000 // TICK_MS
@@ -41,7 +41,7 @@ def test_reads_queue_while_a_round_is_in_flight():
     group.settle()
     assert len(group.contexts(ASK)) == 1
     group.loses = lambda message: False
-    raw_of(group.by_id[2]).step(kept[0])
+    core_of(group.by_id[2]).receive(kept[0])
     effects = group.by_id[2].turn()
     assert (first, late) == ([None], [])
     for message in effects.messages:
@@ -85,10 +85,10 @@ def test_a_late_response_confirms_only_the_reads_before_the_first_attempt():
     later = group.read(2)
     group.tick(RETRY_TICKS)
     assert len(kept) == 2
-    raw_of(group.by_id[2]).step(kept[0])
+    core_of(group.by_id[2]).receive(kept[0])
     group.by_id[2].turn()
     assert (first, later) == ([None], [])
-    raw_of(group.by_id[2]).step(kept[1])
+    core_of(group.by_id[2]).receive(kept[1])
     group.by_id[2].turn()
     assert (first, later) == ([None], [])
 
@@ -152,7 +152,7 @@ def test_a_read_fails_if_committed_entries_never_arrive():
 def test_reads_wait_for_a_leader():
     """Without a leader reads wait, and are answered once there is one."""
     group = Watched()
-    raw_of(group.by_id[2]).forget_leader()
+    forget_leader(group.by_id[2])
     answers = group.read(2)
     group.settle()
     assert (answers, group.contexts(ASK)) == ([], [])
@@ -184,10 +184,10 @@ def test_a_new_leader_commits_before_it_answers_reads():
     group = Watched()
     group.execute(Put(b"a", b"1"))
     group.down = {1}
-    raw_of(group.by_id[3]).forget_leader()
-    raw_of(group.by_id[2]).forget_leader()
+    forget_leader(group.by_id[3])
+    forget_leader(group.by_id[2])
     group.loses = lambda message: message.type == MessageType.MSG_APP
-    raw_of(group.by_id[2]).campaign()
+    core_of(group.by_id[2]).campaign()
     group.settle()
     assert group.by_id[2].is_leader
     at_leader, at_follower = group.read(2), group.read(3)
@@ -205,8 +205,8 @@ def test_a_deposed_leader_answers_no_read():
     former = group.by_id[1]
     group.down = {1}
     for member in (2, 3):
-        raw_of(group.by_id[member]).forget_leader()
-    raw_of(group.by_id[2]).campaign()
+        forget_leader(group.by_id[member])
+    core_of(group.by_id[2]).campaign()
     group.settle()
     group.execute(Put(b"a", b"1"))
     answers = group.read(1)
@@ -229,8 +229,8 @@ def test_a_round_is_retried_at_a_new_leader():
     group.loses = lambda message: False
     group.down = {1}
     for member in (2, 3):
-        raw_of(group.by_id[member]).forget_leader()
-    raw_of(group.by_id[2]).campaign()
+        forget_leader(group.by_id[member])
+    core_of(group.by_id[2]).campaign()
     group.settle()
     group.settle()  # The turn after the one that brought the news.
     assert group.by_id[3].standing.lead == 2

@@ -8,7 +8,7 @@ from coordinator_sdk.errors import NoLeader, OutcomeUnknown, Unavailable
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import Put
 from tests.node.replicas import TICK_MS, Replicas
-from tests.replica.raw import order_of, raw_of
+from tests.replica.cores import core_of, forget_leader, order_of
 
 PATIENCE_TICKS = 5000 // TICK_MS
 PUT = Put(b"a", b"1")
@@ -30,8 +30,8 @@ def elect(group: Replicas, member: int) -> None:
     """Have one of those that are not down lead."""
     for other, replica in group.by_id.items():
         if other not in group.down:
-            raw_of(replica).forget_leader()
-    raw_of(group.by_id[member]).campaign()
+            forget_leader(replica)
+    core_of(group.by_id[member]).campaign()
     group.settle()
     assert group.leader.standing.id == member
 
@@ -62,7 +62,7 @@ def test_a_successor_commits_the_proposals_it_received():
         former.order.persisted(append)
     for message in effects.messages:
         if message.to == 2:
-            raw_of(group.by_id[2]).step(message)
+            core_of(group.by_id[2]).receive(message)
     group.down = {1}
     group.settle()
     elect(group, 2)
@@ -107,7 +107,7 @@ def test_a_deposed_leader_rejects_proposals():
     outcomes: list[Outcome] = []
     leader = group.leader
     leader.propose(Proposal(PUT, outcomes.append))
-    raw_of(leader).raft.become_follower(leader.standing.term, 0)
+    core_of(leader).resign()
     leader.turn()
     assert code(outcomes) == Unavailable.code
 

@@ -10,7 +10,7 @@ import pytest
 from tests.shape.source import ROOT, files
 
 PROMISED = (
-    "run test test-full test-nightly check fix ci bench drill sim soak raft-referee cluster demo "
+    "run test test-full test-nightly check fix ci bench drill sim soak raft-check cluster demo "
     "dist system-deps clean lock dashboard fuzz-parsers fuzz-requests"
 ).split()
 

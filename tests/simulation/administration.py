@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from coordinator.node.membership.initial_cluster import member_id
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.simulation.client import Client, Refused
 from tests.simulation.cluster import Cluster, Host
 
@@ -116,7 +116,7 @@ class Administration:
         self.cluster.note(f"{leader.name} hands over to {successor.name}")
         self.cluster.counts["leader transfers"] += 1
         node = leader.node
-        leader.life.send(raw_of(node.replica).transfer_leader, member_of(successor))
+        leader.life.send(core_of(node.replica).transfer_leadership, member_of(successor))
 
     async def _done(self, body: object, text: str) -> bool:
         try:

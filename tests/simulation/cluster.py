@@ -21,12 +21,12 @@ from coordinator.node.cluster_view import MembershipEnded
 from coordinator.node.engine import Engine
 from coordinator.node.membership.bootstrap import CannotJoin
 from coordinator.node.node import Node
-from coordinator.raft import StateType
+from coordinator.raft import Role
 from coordinator.state.domain import Domain
 from coordinator.storage.errors import LogDamaged, StorageError
 from coordinator.wire.command import FORMAT
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.simulation.clock import Life, VirtualLoop
 from tests.simulation.disk import Directory, Disk
 from tests.simulation.ports import ask
@@ -110,7 +110,7 @@ class Host:
     @property
     def is_candidate(self) -> bool:
         """Whether its member stands for election, really."""
-        return self.node is not None and raw_of(self.node.replica).raft.state == StateType.CANDIDATE
+        return self.node is not None and core_of(self.node.replica).role is Role.CANDIDATE
 
     def open_network(self) -> MemoryNetwork:
         """Give the member of this life its network."""

@@ -7,7 +7,7 @@ in the product.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -40,9 +40,10 @@ from coordinator.node.faults.comparison import Comparison
 from coordinator.node.faults.stall import StallDetector
 from coordinator.node.node import Node
 from coordinator.node.persistence import Persistence
-from coordinator.raft import follower, leader
-from coordinator.raft.log import RaftLog
-from coordinator.raft.tracker import ProgressTracker
+from coordinator.raft import Log, RaftCore
+from coordinator.raft.election import Election
+from coordinator.raft.follower import Follower
+from coordinator.raft.leader import Leader
 from coordinator.replica.expiry.deadlines import LeaderClock
 from coordinator.replica.replica import Replica
 from coordinator.state.grants import deadlocks, fencing
@@ -97,6 +98,7 @@ class Mutant:
         make: Gives the wrong function, from the right one.
         sizes: Clusters of which sizes can show it; seeds of others are passed over.
         profile: What has to happen for it to show.
+        also: A second replacement, for a mistake that two rules prevent independently.
     """
 
     owner: Any
@@ -104,12 +106,15 @@ class Mutant:
     make: Callable[[Any], Any]
     sizes: tuple[int, ...] = (1, 3, 5)
     profile: Profile = AS_DRAWN
+    also: Mutant | None = None
 
 
 ALONE = (1,)
 """For mistakes that other members make up for."""
 TOGETHER = (3, 5)
 """For mistakes that take other members to show."""
+FIVE = (5,)
+"""For mistakes that show only if two members are a minority."""
 
 STORM = Profile(
     {
@@ -136,6 +141,10 @@ OLD_LEADERS = Profile(
     more=("lock",) * 6 + ("read",) * 3,
 )
 """Somebody takes itself for the leader, and is not."""
+DIVISIONS = Profile(
+    {"division": 40}, pace_seconds=2.0, heal_seconds=2.0, more=("read",) * 15 + ("write",) * 4
+)
+"""A leader is replaced while a follower still hears from it."""
 LATE_RENEWALS = Profile(
     {"isolation of the leader": 30, "pause of the leader": 30},
     pace_seconds=1.0,
@@ -227,7 +236,9 @@ MUTANTS: dict[str, Mutant] = {
     # Durability.
     "acknowledge before sync": Mutant(DelayedLog, "submit", disks.acknowledge_before_sync),
     "vote not persisted": Mutant(DelayedLog, "submit", disks.forget_the_vote, TOGETHER),
-    "promise before the sync": Mutant(Replica, "turn", consensus.promise_before_the_sync, TOGETHER),
+    "promise before the sync": Mutant(
+        RaftCore, "take_output", consensus.promise_before_the_sync, TOGETHER
+    ),
     "lose rows": Mutant(WriteBehind, "add", disks.lose_rows),
     "index too high": Mutant(Persistence, "_queue_batch", disks.store_the_index_too_high),
     "log cut above the database": Mutant(
@@ -239,22 +250,22 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # Consensus.
     "commit an old term by counting": Mutant(
-        RaftLog, "maybe_commit", consensus.commit_old_terms_by_counting, TOGETHER, STORM
+        Leader, "advance_commit", consensus.commit_old_terms_by_counting, TOGETHER, STORM
     ),
     "truncate with every append": Mutant(
-        RaftLog, "maybe_append", consensus.truncate_with_every_append, TOGETHER
+        Log, "merge", consensus.truncate_with_every_append, TOGETHER
     ),
     "truncate below commit": Mutant(
-        follower, "handle_append", consensus.truncate_below_commit, TOGETHER
+        Follower, "accept_entries", consensus.truncate_below_commit, TOGETHER
     ),
     "commit what was not compared": Mutant(
-        leader, "broadcast_heartbeat", consensus.commit_what_was_not_compared, TOGETHER
+        Leader, "_collect_heartbeats", consensus.commit_what_was_not_compared, TOGETHER
     ),
     "vote for any log": Mutant(
-        RaftLog, "is_up_to_date", consensus.vote_for_any_log, TOGETHER, STORM
+        RaftCore, "_is_as_current", consensus.vote_for_any_log, TOGETHER, STORM
     ),
     "commit without a quorum": Mutant(
-        ProgressTracker, "committed", consensus.commit_without_a_quorum, TOGETHER, STORM
+        Leader, "advance_commit", consensus.commit_without_a_quorum, TOGETHER, STORM
     ),
     # Between members.
     "resend without an id": Mutant(
@@ -292,8 +303,9 @@ MUTANTS: dict[str, Mutant] = {
         Replica, "read", reads.join_an_old_round, TOGETHER, SLOW_NETWORKS
     ),
     "read before the first commit": Mutant(
-        Replica, "turn", reads.read_before_the_first_commit, ALONE, RESTARTS
+        RaftCore, "tick", reads.read_before_the_first_commit, ALONE, RESTARTS
     ),
+    "trust any follower": Mutant(Leader, "read", reads.trust_any_follower, FIVE, DIVISIONS),
     "read without waiting": Mutant(Replica, "read", reads.read_without_waiting),
     "skip events": Mutant(WatchHub, "publish", reads.skip_events),
     "write over the last message": Mutant(TopicEnd, "__init__", topics.write_over_the_last_message),
@@ -481,6 +493,13 @@ MUTANTS: dict[str, Mutant] = {
         StallDetector, "tick", liveness.serve_without_applying, profile=LIVENESS
     ),
     "resign when slow": Mutant(StallDetector, "tick", liveness.resign_when_slow, profile=LIVENESS),
+    "hurry slow elections": Mutant(
+        RaftCore,
+        "_answer_poll",
+        liveness.answer_polls_while_voting,
+        profile=LIVENESS,
+        also=Mutant(Election, "wait_for_disk", liveness.time_out_while_voting),
+    ),
     "take over only when idle": Mutant(
         EndQuery, "lag_ms", liveness.take_over_only_when_idle, profile=SHARED_LIVENESS
     ),
@@ -496,6 +515,12 @@ for _name, _domain in simulated_domains().items():
 def mutated(name: str) -> Iterator[None]:
     """Plant one mistake."""
     mutant = MUTANTS[name]
+    with _replaced(mutant), _replaced(mutant.also) if mutant.also else nullcontext():
+        yield
+
+
+@contextmanager
+def _replaced(mutant: Mutant) -> Iterator[None]:
     original = getattr(mutant.owner, mutant.name)
     owners = [mutant.owner]
     if mutant.owner is fencing:

@@ -18,8 +18,8 @@ import msgspec
 from coordinator.engines.raft.order import RaftOrder
 from coordinator.node import node as node_module
 from coordinator.node.peers.outbox import Outbox
-from coordinator.raft import RawNode
-from coordinator.replica.effects import Append, Effects
+from coordinator.raft import Append, RaftCore
+from coordinator.replica.effects import Effects
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import Events
 from coordinator.state.machine.applied import Applied, AppliedBatch
@@ -238,9 +238,9 @@ def recording(record: Record) -> Iterator[None]:
 
         return in_slices_before(replica, applied_in_slices())
 
-    def begin(order: RaftOrder, raw: RawNode, *parts: Any, **more: Any) -> None:
-        begin_before(order, raw, *parts, **more)
-        record.consensus.begun(raw)
+    def begin(order: RaftOrder, core: RaftCore, *, incarnation: int) -> None:
+        begin_before(order, core, incarnation=incarnation)
+        record.consensus.begun(core)
 
     def turn(replica: Replica, *, hold: bool = False) -> Effects:
         effects = turn_before(replica, hold=hold)
@@ -265,8 +265,7 @@ def recording(record: Record) -> Iterator[None]:
 
     def persisted(order: RaftOrder, append: Append) -> None:
         persisted_before(order, append)
-        record.consensus.stored(order, append.entries)
-        record.counts["commits of a leader alone"] += append.alone
+        record.consensus.stored(order._replica, append)
         if append.snapshot is not None:
             record.counts["installs"] += 1
             record.note(f"{order.standing.id:x} installs {append.snapshot.metadata.index}")

@@ -18,7 +18,7 @@ from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.storage.upkeep import SpaceReclaimer
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.kv import Delete, Put
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.simulation import checkers
 from tests.simulation.administration import Administration
 from tests.simulation.alteration import ALTERED_SHARE, Alteration
@@ -317,10 +317,10 @@ class Run:
         node = host.node
         if node is None:
             return f"{host.name} is down"
-        raw = raw_of(node.replica)
+        core = core_of(node.replica)
         return (
-            f"{host.name} {raw.raft.state.name} in term {raw.term}, applied {node.machine.index} "
-            f"of {raw.last_index}"
+            f"{host.name} {core.role} in term {core.term}, applied {node.machine.index} "
+            f"of {core.last_index}"
         )
 
     async def _until_sessions_ended(self) -> None:

@@ -29,6 +29,16 @@ def test_a_killed_leader_is_replaced_in_one_term(round_trip: float, seconds_max:
     assert run.failover_seconds <= seconds_max
 
 
+@pytest.mark.medium
+@pytest.mark.parametrize("size", [3, 5])
+def test_a_leader_is_elected_although_every_sync_outlasts_the_election_timeout(size: int):
+    """The majority replaces a killed leader, and serves while its disks are still slow."""
+    scenario = Scenario(size, fault="slow election", seconds=20, hits_leader=True, heals=False)
+    result = LivenessRun(1, scenario).play()
+    assert result.violations == []
+    assert result.counts["awaited grants"] == size // 2
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
@@ -37,6 +47,7 @@ def test_a_killed_leader_is_replaced_in_one_term(round_trip: float, seconds_max:
         "discard slow reads",
         "serve without applying",
         "resign when slow",
+        "hurry slow elections",
         "take over only when idle",
     ],
 )

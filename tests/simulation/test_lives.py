@@ -1,5 +1,4 @@
-"""Restored clusters, paused members and leaders that remove themselves; and the mutations
-that each scenario must find."""
+"""Restored clusters and paused members, and the mutations that each scenario must find."""
 
 from __future__ import annotations
 
@@ -9,13 +8,11 @@ from typing import Any
 
 import pytest
 
-from coordinator.raft.tracker import ProgressTracker
 from coordinator.replica.expiry.deadlines import CHECK_MS, LeaderClock
 from coordinator.state.machine import restore
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.machine import Machine
 from tests.simulation.lives import restores
-from tests.simulation.removals import Removals
 from tests.simulation.standstills import Standstills, seeds
 
 pytestmark = pytest.mark.medium
@@ -102,19 +99,3 @@ def test_a_clock_that_counts_wrongly_is_found(
     """A mutated leader that charges a pause to leases, or credits them too much, is found."""
     monkeypatch.setattr(LeaderClock, "set_time", mistake)
     assert any(Standstills(seed).play().violations for seed in first_seeds(1, 6))
-
-
-def test_a_leader_that_removed_itself_serves_no_stale_read():
-    """Leaders that remove or demote themselves and are cut off answer no linearizable read with
-    less than others have committed; in an ordinary cluster they answer."""
-    runs = [Removals(seed) for seed in range(100)]
-    assert [run.play() for run in runs] == [[]] * 100
-    assert sum(run.answered for run in runs) > 1000
-
-
-def test_a_removed_leader_that_trusts_itself_is_found(monkeypatch: pytest.MonkeyPatch):
-    """A mutated leader that mistakes the only remaining voter for itself is found."""
-    monkeypatch.setattr(
-        ProgressTracker, "decides_alone", lambda self, member: len(self.config.voters) == 1
-    )
-    assert any(Removals(seed).play() for seed in range(100))

@@ -10,6 +10,7 @@ from coordinator.node.faults.serving import Cause
 from coordinator.node.faults.stall import STATE_WRITE_MS_MAX
 from coordinator.storage.state import StateBatch
 from coordinator.wire.raft import Message, MessageType, Snapshot, SnapshotMetadata, encode_message
+from tests.replica.cores import core_of
 from tests.simulation.liveness.run import LivenessRun
 from tests.simulation.liveness.scenario import Scenario
 
@@ -50,7 +51,10 @@ class HungDatabase(LivenessRun):
 
 
 class HungAtElection(LivenessRun):
-    """A follower's disk hangs on a new term, so the new leader never tells it of a commit."""
+    """A follower's disk hangs on a new term, and it misses the new leader's first entry.
+
+    It acknowledges nothing in that term, so it is never told of a commit.
+    """
 
     async def _play(self) -> None:
         with patch.object(self.load, "start"), patch.object(self, "_start_passive_clients"):
@@ -59,7 +63,9 @@ class HungAtElection(LivenessRun):
         assert host.node is not None
         assert successor is not None
         host.disk.stalled_until = self.loop.now + 5
-        successor.cluster.membership.transfer(0, lambda answer: None)
+        with patch.object(core_of(host.node.replica), "receive"):
+            successor.cluster.membership.transfer(0, lambda answer: None)
+            await self._watch(0.2)
         await self._watch(3)
         assert host.node.cluster.behind == 0
         assert host.node.serving.cause is Cause.LOG_DISK

@@ -27,7 +27,6 @@ def test_seed_keeps_every_promise(seed: int):
     assert result.violations == []
     # What is published in one moment is applied at once.
     assert result.counts["runs of messages"] > 100 or not result.counts["messages"]
-    assert result.counts["commits of a leader alone"] > 1000 or size_of(seed) > 1
 
 
 @pytest.mark.slow

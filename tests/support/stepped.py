@@ -17,8 +17,8 @@ from coordinator.engines.raft import boot
 from coordinator.engines.raft.order import RaftOrder
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
-from coordinator.raft import RawNode
-from coordinator.replica.effects import Append, Proposal
+from coordinator.raft import Append
+from coordinator.replica.effects import Proposal
 from coordinator.replica.replica import Replica
 from coordinator.state.domain import Domain
 from coordinator.state.keyspace.records import USER, Events
@@ -32,7 +32,7 @@ from coordinator_sdk.errors import CoordinatorError, error_from_wire
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.sessions import SessionOpen
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.storage.memory import MemoryFiles, open_memory_log
 from tests.storage.memory_state import MemoryDatabase, MemoryStateStore
 from tests.support.usage import counters
@@ -120,20 +120,20 @@ class SteppedMember:
                 assert self.failure is None
                 contents.boundary_index, contents.boundary_term = metadata.index, metadata.term
             self.machine.begin(metadata.index, metadata.term, metadata.conf_state)
-        memory = boot.raft_storage(self.machine, contents)
-        config = boot.raft_config(self.config, MEMBER, memory, self.machine.index, self.runs)
+        log = boot.load_log(self.machine, contents)
+        core = boot.build_core(
+            self.config, MEMBER, self.machine, log, contents.hard_state, seed=self.runs
+        )
         self.replica = Replica(
-            RaftOrder(RawNode(config), memory, incarnation=self.runs),
+            RaftOrder(core, incarnation=self.runs),
             self.machine,
             on_events=lambda revision, events: self.published.append((revision, events)),
         )
         self.replica.set_time(self.now_ms, self.wall_ms)
         if campaigns:
-            raw_of(self.replica).campaign()
+            self.settle()  # A member applies its committed membership changes before it campaigns.
+            core_of(self.replica).campaign()
             self.settle()
-            if not self.replica.is_leader:  # It had to apply a membership change first.
-                raw_of(self.replica).campaign()
-                self.settle()
             assert self.replica.is_leader
             if self.machine.format < self._first_format:
                 self.upgrade(self._first_format)
@@ -154,9 +154,6 @@ class SteppedMember:
         self.log.sync()
 
     def _write(self, append: Append) -> None:
-        if not append.entries and not append.snapshot and not append.must_sync:
-            self.replica.order.persisted(append)
-            return
         install = append.snapshot.metadata if append.snapshot else None
 
         def written(error: StorageError | None) -> None:
@@ -170,8 +167,7 @@ class SteppedMember:
         """Let turns pass until nothing is left to do."""
         while True:
             self.turn()
-            raw = raw_of(self.replica)
-            if self.failure or not (self.replica.has_committed or raw.has_ready()):
+            if self.failure or not (self.replica.has_committed or self.replica.order.has_work):
                 return
             while self.replica.apply():
                 pass
@@ -179,7 +175,7 @@ class SteppedMember:
     def replay_to(self, index: int) -> None:
         """After `stop` or `crash`: start again and apply the log up to an index, no further."""
         self.start(campaigns=False)
-        raw_of(self.replica).campaign()
+        core_of(self.replica).campaign()
         while self.machine.index < index:
             self.turn()
             if self.replica.has_committed:

@@ -25,8 +25,7 @@ from coordinator.node.opened import OpenedMember
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import force_new_cluster, write_batch
-from coordinator.raft import MemoryStorage, RaftConfig, RawNode
-from coordinator.replica.log import ReplicaLog
+from coordinator.raft import Log, RaftCore
 from coordinator.replica.replica import Replica
 from coordinator.state.machine import membership
 from coordinator.storage.errors import (
@@ -37,7 +36,7 @@ from coordinator.storage.errors import (
 )
 from coordinator.storage.record import LogBatch
 from coordinator.storage.wal import LogWriter
-from coordinator.wire.raft import ConfState, HardState, Snapshot, SnapshotMetadata
+from coordinator.wire.raft import ConfState, HardState, SnapshotMetadata
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,8 +56,6 @@ _log = logging.getLogger("coordinator.node")
 FIRST_INDEX: Final = 1
 """A new cluster starts as if from a snapshot at this index that lists its members."""
 FIRST_TERM: Final = 1
-UNCOMMITTED_BYTES_MAX: Final = 64 << 20
-"""Limit on the payload that a leader has proposed but not committed; more is refused."""
 
 
 @dataclass
@@ -139,9 +136,11 @@ async def boot(
         if machine.index:
             peers = membership.peer_urls(machine, identity.member_id)
             warn_of_changed_flags(config, machine.members.get(identity.member_id))
-        memory = raft_storage(machine, contents)
-        raw = RawNode(raft_config(config, identity.member_id, memory, machine.index, draw(64)))
-        order = RaftOrder(raw, memory, incarnation=draw(63))
+        recent_log = load_log(machine, contents)
+        core = build_core(
+            config, identity.member_id, machine, recent_log, contents.hard_state, seed=draw(64)
+        )
+        order = RaftOrder(core, incarnation=draw(63))
         replica = Replica(order, machine, on_events=on_events)
         opened.pop_all()
     return Booted(
@@ -151,7 +150,7 @@ async def boot(
         machine=machine,
         replica=replica,
         log=log,
-        recent_log=memory,
+        recent_log=recent_log,
         order=order,
         peers=peers,
     )
@@ -206,26 +205,18 @@ async def _load(domains: Sequence[Domain], store: StateStore, identity: MemberId
     return machine
 
 
-def raft_config(
-    config: Config, member_id: int, storage: MemoryStorage, applied: int, seed: int
-) -> RaftConfig:
-    """Return the configuration of a member's Raft core."""
-    return RaftConfig(
-        id=member_id,
-        storage=storage,
-        rng=random.Random(seed),
-        election_tick=max(2, config.election_timeout_ms // config.heartbeat_interval_ms),
-        heartbeat_tick=1,
-        applied=applied,
-        async_storage_writes=True,
-        max_size_per_msg=1 << 20,
-        max_committed_size_per_ready=8 << 20,
-        max_uncommitted_size=UNCOMMITTED_BYTES_MAX,
-        max_inflight_bytes=16 << 20,
-        repeats_probe_entries=False,
-        check_quorum=True,
-        pre_vote=True,
-        disable_proposal_forwarding=True,
+def build_core(
+    config: Config, member_id: int, machine: Machine, log: Log, stored: HardState, *, seed: int
+) -> RaftCore:
+    """Return the Raft core of a member that continues from its stored state."""
+    return RaftCore(
+        member_id,
+        log,
+        # The snapshot that a cluster starts from has a term, but is stored without a hard state.
+        HardState(max(stored.term, machine.term), stored.vote),
+        machine.conf_state,
+        timeout_ticks=max(2, config.election_timeout_ms // config.heartbeat_interval_ms),
+        random=random.Random(seed).random,
     )
 
 
@@ -329,26 +320,17 @@ def first_snapshot(members: Sequence[int], contents: LogContents) -> SnapshotMet
     return SnapshotMetadata(ConfState(voters=tuple(sorted(members))), FIRST_INDEX, FIRST_TERM)
 
 
-def raft_storage(machine: Machine, contents: LogContents) -> ReplicaLog:
+def load_log(machine: Machine, contents: LogContents) -> Log:
     """Load the durable log into memory for the Raft core.
 
     Raises:
         StateDamaged: The log begins after the state database ends: entries are missing.
     """
-    memory = ReplicaLog()
-    memory.machine = machine
     index, term = contents.boundary_index, contents.boundary_term
-    hard = contents.hard_state
     if index > machine.index:
         raise StateDamaged(
             f"the log begins at index {index + 1}, but the state database ends at {machine.index}; "
             f"{REMEDY}"
         )
-    memory.apply_snapshot(Snapshot(b"", SnapshotMetadata(machine.conf_state, index, term)))
-    memory.append(contents.entries)
-    # A leader appends a change only when the previous one is committed. The stored commit
-    # index may lag, and a member that is two changes behind could be elected beside another leader.
-    changes = [entry.index for entry in contents.entries if entry.type]
-    committed = max(hard.commit, machine.index, *changes[-2:-1])
-    memory.set_hard_state(HardState(max(hard.term, machine.term), hard.vote, committed))
-    return memory
+    committed = contents.hard_state.commit
+    return Log(index, term, contents.entries, committed=committed, applied=machine.index)

@@ -8,7 +8,6 @@ import logging
 from typing import TYPE_CHECKING
 
 from coordinator.engines.raft.exchange import OLD_RELEASE, REMOVED, Peers
-from coordinator.engines.raft.failover import Failover
 from coordinator.engines.raft.forward import Forwarding
 from coordinator.engines.raft.installation import Installation
 from coordinator.engines.raft.keepalive import Keepalive
@@ -33,7 +32,8 @@ if TYPE_CHECKING:
     from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.net.peers.traffic import LinkState
     from coordinator.node.cluster_view import ClusterHost, OnLeaseTimes
-    from coordinator.replica.effects import Append, Proposal
+    from coordinator.raft import Append
+    from coordinator.replica.effects import Proposal
     from coordinator.wire.raft import Message
 
 _log = logging.getLogger("coordinator.node")
@@ -55,12 +55,13 @@ class RaftClusterView(ClusterView):
     def __init__(self, booted: Booted, network: PeerNetwork, host: ClusterHost) -> None:
         super().__init__(booted, network, host)
         self._booted = booted
-        self._raw = booted.order.raw
+        self._core = booted.order.core
+        booted.order.request_turn = self._request_turn
         self._network = network
         self._election_timeout_ms = host.config.election_timeout_ms
         self.membership = Membership(
             self._replica,
-            self._raw,
+            self._core,
             is_linked=network.is_linked,
             schedule=host.schedule,
             election_timeout_ms=self._election_timeout_ms,
@@ -71,11 +72,11 @@ class RaftClusterView(ClusterView):
         self._build_snapshots(host)
         self._build_peers(host)
         self._silence_watch = SilenceWatch(
-            self._raw, self._peers.heard_ms, self.silence_reports, self._election_timeout_ms
+            self._core, self._peers.heard_ms, self.silence_reports, self._election_timeout_ms
         )
         self.stall_limit_ms = max(STALL_MS, STALL_MS * self._election_timeout_ms // 1000)
         self.leader_watch = LeaderWatch(
-            self._raw,
+            self._core,
             self._peers.heard_ms,
             is_linked=network.is_linked,
             timeout_ms=self._election_timeout_ms,
@@ -100,16 +101,14 @@ class RaftClusterView(ClusterView):
         self._keepalive = Keepalive(
             self._replica, self._outbox, first_call=draw.getrandbits(62), timeout_ms=timeout_ms
         )
-        call_later = asyncio.get_running_loop().call_later
-        self._failover = Failover(self._raw, draw, call_later=call_later, schedule=self._schedule)
 
     def _build_snapshots(self, host: ClusterHost) -> None:
-        replica, raw = self._replica, self._raw
+        replica, core = self._replica, self._core
         self._sender = SnapshotSender(
             self._network,
             host.persistence,
-            match_of=self._match_of,
-            last_index=lambda: raw.last_index,
+            match_of=core.match_of,
+            last_index=lambda: core.last_index,
         )
         self._installation = Installation(
             self._booted, self._replacement, schedule=host.schedule, on_failure=host.on_failure
@@ -123,7 +122,7 @@ class RaftClusterView(ClusterView):
         )
         self._rebuild = Rebuild(
             replica,
-            raw,
+            core,
             self.comparison,
             self._sender,
             self._outbox,
@@ -140,13 +139,12 @@ class RaftClusterView(ClusterView):
             identity=self._booted.identity,
             incarnation=host.environment.random.getrandbits(62) + 1,
             replica=self._replica,
-            raw=self._raw,
+            core=self._core,
             network=self._network,
             outbox=self._outbox,
             own_urls=own_peer_urls(host.config),
             forwarding=self._forwarding,
             keepalive=self._keepalive,
-            failover=self._failover,
             sender=self._sender,
             receiver=self._receiver,
             statuses=self.statuses,
@@ -176,7 +174,7 @@ class RaftClusterView(ClusterView):
             _log.warning("serving alone because no other member can connect: %s", error)
             await self._network.start(self._peers, listens=False)
         if self._booted.is_only_voter:
-            self._raw.campaign()
+            self._core.campaign()
             self._schedule()
 
     @property
@@ -220,15 +218,15 @@ class RaftClusterView(ClusterView):
     def progress(self) -> Progress:
         """Return this member's positions in the log.
 
-        A follower learns of no commits while it receives a snapshot, or until it has stored the
+        A follower may learn of no commits while it receives a snapshot, or until it has stored the
         leader's term, which a majority has done already.
         """
-        raw = self._raw
-        lacks_term = raw.lead != 0 and not self._booted.order.is_term_durable
+        core = self._core
+        lacks_term = core.lead != 0 and not core.is_term_durable
         return Progress(
             applied=self._replica.machine.index,
-            committed=raw.committed,
-            received=raw.last_index if raw.lead else raw.committed,
+            committed=core.committed,
+            received=core.last_index if core.lead else core.committed,
             is_left_behind=lacks_term or self._receiver.is_awaited,
         )
 
@@ -240,7 +238,7 @@ class RaftClusterView(ClusterView):
 
     async def stop(self) -> None:
         """Stop elections and snapshot transfers in progress."""
-        self._failover.is_stopped = True
+        self._core.allow_campaigns(is_allowed=False)
         await self._receiver.stop()
         await self._sender.stop()
         await self._upgrade.settle()
@@ -323,7 +321,6 @@ class RaftClusterView(ClusterView):
 
     def tick(self) -> None:
         """Run the periodic checks and timeouts."""
-        self._failover.tick()
         self._silence_watch.tick(self._replica.now_ms)
         self._forwarding.tick()
         self._keepalive.tick()
@@ -344,6 +341,6 @@ class RaftClusterView(ClusterView):
         kind = next((kinds[start] for start in kinds if reason.startswith(start)), MembershipEnded)
         self._host.on_failure(kind(reason))
 
-    def _match_of(self, member: int) -> int | None:
-        progress = self._raw.progress.get(member)
-        return progress.match if progress is not None and self._replica.is_leader else None
+    def _request_turn(self, delay_ms: int) -> None:
+        # The replica's clock is rounded down, and the event loop's timers may fire a little early.
+        asyncio.get_running_loop().call_later((delay_ms + 2) / 1000, self._schedule)

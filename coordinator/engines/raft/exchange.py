@@ -6,10 +6,9 @@ import asyncio
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
-from coordinator.engines.raft.failover import Failover
 from coordinator.engines.raft.forward import Forwarding
 from coordinator.engines.raft.keepalive import Keepalive
 from coordinator.engines.raft.rebuild import Rebuild
@@ -20,8 +19,7 @@ from coordinator.node.peers.member_status import StatusExchange
 from coordinator.node.peers.outbox import Outbox
 from coordinator.node.peers.relay import Relay
 from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
-from coordinator.raft import RawNode
-from coordinator.raft.errors import ProposalDropped, StepLocalMessage, StepPeerNotFound
+from coordinator.raft import RaftCore
 from coordinator.replica.replica import Replica
 from coordinator.state.machine import membership
 from coordinator.storage.identity import MemberIdentity
@@ -55,7 +53,6 @@ TWO_PROCESSES: Final = "two processes"
 INCARNATIONS_KEPT: Final = 16
 """Incarnations remembered for each member."""
 MSG_SNAP: Final = MessageType.MSG_SNAP
-MSG_PRE_VOTE: Final = MessageType.MSG_PRE_VOTE
 COMMIT_SECONDS: Final = 0.005
 """How long a commit notice for an idle follower waits for new entries that can carry it."""
 UNKNOWN_MAX: Final = 16
@@ -98,12 +95,11 @@ class Peers:
     incarnation: int
     own_urls: tuple[str, ...]
     replica: Replica
-    raw: RawNode
+    core: RaftCore
     network: PeerNetwork
     outbox: Outbox
     forwarding: Forwarding
     keepalive: Keepalive
-    failover: Failover
     sender: SnapshotSender
     receiver: SnapshotReceiver
     statuses: StatusExchange
@@ -162,7 +158,7 @@ class Peers:
             else:
                 self.outbox.add(message)
         for member, lost in self.outbox.flush(self.replica.now_ms, is_idle=self.is_idle()):
-            self.raw.report_unreachable(member)
+            self.core.report_unreachable(member)
             if lost.forwards:
                 self.forwarding.unsent([forward.call for forward in lost.forwards])
             if lost.renews:
@@ -184,7 +180,7 @@ class Peers:
         member = message.to
 
         def done(delivered: bool) -> None:
-            self.raw.report_snapshot(member, delivered=delivered)
+            self.core.finish_snapshot(member)
             self.schedule()
 
         self.sender.send(message, done)
@@ -276,7 +272,7 @@ class Peers:
 
     def describe(self) -> bytes:
         """Return the member list for a peer that wants to join."""
-        return describe(self.identity, self._machine, self.raw)
+        return describe(self.identity, self._machine, self.core)
 
     # ------------------------------------------------------------ receiving
 
@@ -308,7 +304,7 @@ class Peers:
         for renewed in parts.renewed:
             self.keepalive.take_answer(renewed)
         for message in parts.messages:
-            self._step(member, message)
+            self._receive(member, message)
         for request in parts.status_requests:
             self.statuses.answer(member, request)
         for reply in parts.status_replies:
@@ -320,29 +316,13 @@ class Peers:
         for relayed in parts.relayed:
             self.relay.take(member, relayed)
 
-    def _step(self, member: int, message: Message) -> None:
-        # Snapshots have their own connection and commands their own part of the frame. A member may
-        # send only in its own name, except for the types in _FORWARDED.
-        if message.type in _SENT_SEPARATELY or message.to != self.identity.member_id:
+    def _receive(self, member: int, message: Message) -> None:
+        # Snapshots have their own connection.
+        if message.type is MSG_SNAP or message.to != self.identity.member_id:
             return
-        if message.from_ != member and message.type not in _FORWARDED:
-            return
-        if message.type is MessageType.MSG_READ_INDEX and self._is_unsure_of_commit():
-            return  # The learner asks again.
-        try:
-            self.raw.step(message)
-        except (ProposalDropped, StepLocalMessage, StepPeerNotFound):
-            return
-        if message.type is MSG_PRE_VOTE:
-            self.failover.on_pre_vote(message)
-
-    def _is_unsure_of_commit(self) -> bool:
-        """Return whether this is a sole voter that has not committed in its term.
-
-        After a crash, its commit index may be too low, but the core would answer a read with it.
-        """
-        is_sole_voter = self._machine.conf_state.voters == (self.identity.member_id,)
-        return is_sole_voter and not self.raw.raft.committed_in_term()
+        # A member sends in its own name, except that a request for a transfer names the successor.
+        if message.from_ == member or message.type is MessageType.MSG_TRANSFER_LEADER:
+            self.core.receive(message)
 
     def linked(self, member: int) -> None:
         """Send what has been waiting for the link to a member, which is now up."""
@@ -351,7 +331,7 @@ class Peers:
 
     def unreachable(self, member: int) -> None:
         """Report to the Raft core that something sent to a member was lost."""
-        self.raw.report_unreachable(member)
+        self.core.report_unreachable(member)
         # If the link is only full, its drops were reported already and the rest will arrive.
         if not self.network.is_linked(member):
             self.forwarding.lost(member)
@@ -361,13 +341,9 @@ class Peers:
 
     def process_died(self, member: int) -> None:
         """Start an election at once if the member whose process has ended was the leader."""
-        self.failover.process_died(member)
+        self.core.report_death(member)
+        self.schedule()
 
     def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
         """Start receiving a snapshot."""
         return self.receiver.open(member, head)
-
-
-_FORWARDED: Final[frozenset[Any]] = frozenset((MessageType.MSG_TRANSFER_LEADER,))
-"""Messages that a follower forwards on behalf of another member."""
-_SENT_SEPARATELY: Final[frozenset[Any]] = frozenset((MSG_SNAP, MessageType.MSG_PROP))

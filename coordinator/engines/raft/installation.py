@@ -12,8 +12,8 @@ The steps are ordered so that the member can restart after a crash at any of the
    the snapshot to the leader.
 
 A snapshot that the member requested to rebuild a wrong state bypasses the core. The log keeps all
-its entries and records nothing, and the database is replaced as soon as the log is committed up to
-the snapshot's index.
+its entries and records nothing, and the database is replaced as soon as the log is committed and
+durable up to the snapshot's index.
 
 From step 1 to 3 the member serves the old state; reads of old revisions wait while the database is
 replaced. Watches keep their positions and catch up from the new state's history, or get an error if
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from coordinator.engines.raft.boot import Booted
     from coordinator.node.snapshots.replacement import Replacement
     from coordinator.node.snapshots.transfer import ReceivedSnapshot
-    from coordinator.replica.effects import Append
+    from coordinator.raft import Append
     from coordinator.wire.raft import Message
 
 
@@ -84,9 +84,7 @@ class Installation:
         replica = self._booted.replica
         if message.context == REBUILD:
             return await self._rebuild(snapshot)
-        raw = self._booted.order.raw
-        raw.step(message)
-        if not raw.has_taken(snapshot.index):
+        if not self._booted.order.core.receive_snapshot(message):
             self._schedule()
             await snapshot.installer.abort()
             return False
@@ -98,13 +96,13 @@ class Installation:
 
     async def _rebuild(self, snapshot: ReceivedSnapshot) -> bool:
         """Replace a wrong state by the requested snapshot, keeping the log."""
-        replica = self._booted.replica
+        replica, core = self._booted.replica, self._booted.order.core
         deadline = asyncio.get_running_loop().time() + COMMIT_SECONDS
-        while replica.is_frozen and replica.standing.committed < snapshot.index:
+        while replica.is_frozen and core.applicable < snapshot.index:
             if asyncio.get_running_loop().time() >= deadline:
                 break
             await asyncio.sleep(POLL_SECONDS)
-        is_usable = replica.machine.index <= snapshot.index <= replica.standing.committed
+        is_usable = replica.machine.index <= snapshot.index <= core.applicable
         if not (replica.is_frozen and is_usable):
             await snapshot.installer.abort()
             return False

@@ -6,13 +6,13 @@ import logging
 from typing import TYPE_CHECKING
 
 from coordinator.node.faults.serving import Cause, ServingState
-from coordinator.raft.quorum import joint_committed
+from coordinator.raft import reached_by_majority
 from coordinator_sdk.errors import NoLeader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from coordinator.raft import RawNode
+    from coordinator.raft import RaftCore
 
 _log = logging.getLogger("coordinator.node")
 
@@ -23,11 +23,11 @@ class LeaderWatch(ServingState):
     A follower counts from its last contact with the leader, not from when it dropped the leader,
     and allows two election timeouts: one for the others to notice, one for the vote. A leader that
     has not heard from a majority for one timeout is about to be replaced. It sends its clients away
-    even before it steps down, which takes a failed quorum check, and those run only once per
-    timeout. A follower that hears the leader but cannot send to it has no contact.
+    even before it steps down, which takes longer. A follower that hears the leader but cannot send
+    to it has no contact.
 
     Args:
-        raw: The Raft core.
+        core: The Raft core.
         last_contact_ms: When each member was last heard from, on the replica's clock.
         is_linked: Returns whether this member can send to another one.
         timeout_ms: The election timeout.
@@ -36,7 +36,7 @@ class LeaderWatch(ServingState):
 
     def __init__(
         self,
-        raw: RawNode,
+        core: RaftCore,
         last_contact_ms: Mapping[int, int],
         *,
         is_linked: Callable[[int], bool],
@@ -45,7 +45,7 @@ class LeaderWatch(ServingState):
     ) -> None:
         super().__init__(boottime_ns)
         self._is_linked = is_linked
-        self._raw = raw
+        self._core = core
         self._last_contact_ms = last_contact_ms
         self._timeout_ms = timeout_ms
         self._limit_ms = 2 * timeout_ms
@@ -61,29 +61,28 @@ class LeaderWatch(ServingState):
         """Until then, the majority may still be answering after a pause of this process."""
 
     def _has_contact(self) -> bool:
-        raw = self._raw
-        if not raw.is_leader:
-            return raw.lead != 0 and self._is_linked(raw.lead)
-        voters, _ = raw.voters
-        linked = sum(voter == raw.id or self._is_linked(voter) for voter in voters)
+        core = self._core
+        if not core.is_leader:
+            return core.lead != 0 and self._is_linked(core.lead)
+        voters = core.configuration.voters
+        linked = sum(voter == core.id or self._is_linked(voter) for voter in voters)
         return 2 * linked > len(voters)
 
     def _silence_cause(self) -> Cause | None:
-        raw = self._raw
-        if raw.is_leader:
+        core = self._core
+        if core.is_leader:
             # A leader elected since the last tick has just heard from a majority.
-            return Cause.NO_LEADER if self._last_leader == (raw.lead, raw.term) else None
-        if not raw.lead:
+            return Cause.NO_LEADER if self._last_leader == (core.lead, core.term) else None
+        if not core.lead:
             return Cause.NO_LEADER
-        return None if self._is_linked(raw.lead) else Cause.NO_LINK
+        return None if self._is_linked(core.lead) else Cause.NO_LINK
 
     def _silence_error(self) -> NoLeader:
-        incoming, outgoing = self._raw.voters
-        voters = sorted({*incoming, *outgoing})
+        voters = self._core.configuration.voters
         silent = [
             voter
             for voter in voters
-            if voter != self._raw.id
+            if voter != self._core.id
             and self._now_ms - self._last_contact_ms.get(voter, -self._limit_ms - 1)
             > self._limit_ms
         ]
@@ -99,19 +98,19 @@ class LeaderWatch(ServingState):
         if now_ms - self._now_ms > self._timeout_ms // 4:
             self._grace_until_ms = now_ms + self._timeout_ms // 2
         self._now_ms = now_ms
-        raw, seen_before_ms = self._raw, self._leader_seen_ms
+        core, seen_before_ms = self._core, self._leader_seen_ms
         if self._leader_seen_ms < 0:
             self._leader_seen_ms = now_ms
-        if raw.is_leader:
+        if core.is_leader:
             self._leader_seen_ms = max(self._leader_seen_ms, self._majority_heard_ms(now_ms))
             self._limit_ms = self._timeout_ms
         elif self._has_contact():
             self._leader_seen_ms = max(
-                self._leader_seen_ms, self._last_contact_ms.get(raw.lead, now_ms)
+                self._leader_seen_ms, self._last_contact_ms.get(core.lead, now_ms)
             )
             self._limit_ms = 2 * self._timeout_ms
         is_silent = now_ms - self._leader_seen_ms > self._limit_ms
-        if raw.is_leader:
+        if core.is_leader:
             self._is_lost = is_silent and (self._is_lost or now_ms > self._grace_until_ms)
         else:
             self._is_lost = not self._has_contact() and (self._is_lost or is_silent)
@@ -122,12 +121,13 @@ class LeaderWatch(ServingState):
 
     def _majority_heard_ms(self, now_ms: int) -> int:
         """Return the latest time since which a majority, counting this member, was heard from."""
-        moments = {**self._last_contact_ms, self._raw.id: now_ms}
-        return min(now_ms, joint_committed(*self._raw.voters, moments))
+        moments = {**self._last_contact_ms, self._core.id: now_ms}
+        voters = self._core.configuration.voters
+        return min(now_ms, reached_by_majority(moments.get(voter, 0) for voter in voters))
 
     def _log_changes(self) -> None:
-        raw = self._raw
-        lead, term = raw.lead, raw.term
+        core = self._core
+        lead, term = core.lead, core.term
         if lead == self._last_leader[0] and (term == self._last_leader[1] or not lead):
             return
         self.leaders_seen += lead not in (0, self._last_leader[0])
@@ -135,5 +135,5 @@ class LeaderWatch(ServingState):
         if not lead:
             _log.info("no leader in term %d", term)
         else:
-            who = "this member" if lead == raw.id else f"member {lead:016x}"
+            who = "this member" if lead == core.id else f"member {lead:016x}"
             _log.info("%s leads in term %d", who, term)

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from coordinator.raft import ProgressState
 from coordinator.replica.effects import dropped, no_leader
 from coordinator.state.machine import membership
 from coordinator.state.permissions.authorize import authorize_command
@@ -35,7 +34,7 @@ from coordinator_sdk.errors import (
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove
 
 if TYPE_CHECKING:
-    from coordinator.raft import RawNode
+    from coordinator.raft import RaftCore
     from coordinator.replica.effects import Proposal
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.machine import Machine
@@ -60,7 +59,7 @@ class Membership:
 
     Args:
         replica: This member's replica.
-        raw: Its Raft core.
+        core: Its Raft core.
         is_linked: Whether another member can be reached at the moment.
         schedule: Requests a turn of the node's loop.
         election_timeout_ms: How long the core attempts a leadership transfer.
@@ -71,7 +70,7 @@ class Membership:
     def __init__(
         self,
         replica: Replica,
-        raw: RawNode,
+        core: RaftCore,
         *,
         is_linked: Callable[[int], bool],
         schedule: Callable[[], None],
@@ -80,7 +79,7 @@ class Membership:
         learners_max: int = 1,
     ) -> None:
         self._replica = replica
-        self._raw = raw
+        self._core = core
         self._is_linked = is_linked
         self._schedule = schedule
         self._election_timeout_ms = election_timeout_ms
@@ -108,7 +107,7 @@ class Membership:
                 at the new leader.
         """
         if proposal.in_doubt:
-            if self._raw.raft.pending_conf_index > self._raw.applied:
+            if self._core.awaits_change:
                 self._replica.refuse(proposal, dropped(), is_final=False)
                 return
             if self._was_applied(proposal) or self._common_refusal(proposal) is not None:
@@ -200,9 +199,8 @@ class Membership:
         return Unavailable(UNHEALTHY, silent=silent)
 
     def _check_promote(self, machine: Machine, member: int) -> None:
-        progress = self._raw.progress
-        learner, own = progress.get(member), progress.get(self._raw.id)
-        if learner is None or own is None or learner.match < own.match * READY_SHARE:
+        learner, own = self._core.match_of(member), self._core.match_of(self._core.id)
+        if learner is None or own is None or learner < own * READY_SHARE:
             raise Conflict(NOT_READY, member=f"{member:016x}")
         voters = machine.conf_state.voters
         # The learner counts as started: it could not have caught up otherwise.
@@ -211,17 +209,17 @@ class Membership:
 
     def _started(self, machine: Machine, members: Sequence[int]) -> int:
         """Count the members that have ever started; this one always counts."""
-        own, table = self._raw.id, machine.members
+        own, table = self._core.id, machine.members
         return sum(
             member == own or (member in table and table[member].is_started) for member in members
         )
 
     def _is_active(self, member: int) -> bool:
-        return member == self._raw.id or self._is_linked(member)
+        return member == self._core.id or self._is_linked(member)
 
     def _removes_leader(self, body: Any) -> bool:
-        raw = self._raw
-        return type(body) is MemberRemove and body.member == raw.id and raw.is_leader
+        core = self._core
+        return type(body) is MemberRemove and body.member == core.id and core.is_leader
 
     # ------------------------------------------------------------ transfer
 
@@ -232,8 +230,8 @@ class Membership:
             to: A voter; 0 for the most up-to-date one, or for this member if it does not lead.
             done: Called once, with the new leader or an error.
         """
-        raw = self._raw
-        former = raw.lead
+        core = self._core
+        former = core.lead
         try:
             if former == 0:
                 raise no_leader()
@@ -248,7 +246,7 @@ class Membership:
             return
         deadline_ms = self._replica.now_ms + 2 * self._election_timeout_ms
         self._transfers.append(_Transfer(former, deadline_ms, done))
-        raw.transfer_leader(to)
+        core.transfer_leadership(to)
         self._schedule()
 
     async def transfer_leadership(self, to: int = 0) -> int:
@@ -283,15 +281,14 @@ class Membership:
         Raises:
             Unavailable: There is none.
         """
-        raw = self._raw
+        core = self._core
         voters = self._replica.machine.conf_state.voters
-        if not raw.is_leader and raw.id in voters:
-            return raw.id
-        progress = raw.progress
+        if not core.is_leader and core.id in voters:
+            return core.id
         candidates = [
-            (progress[voter].match, -voter)
+            (core.match_of(voter) or 0, -voter)
             for voter in voters
-            if voter not in (raw.id, raw.lead) and voter in progress and self._is_linked(voter)
+            if voter not in (core.id, core.lead) and self._is_linked(voter)
         ]
         if not candidates:
             raise Unavailable("no other voter is reachable, so leadership cannot be transferred")
@@ -301,14 +298,12 @@ class Membership:
         """Complete the transfers that have succeeded, failed or timed out."""
         if not self._transfers:
             return
-        raw, now_ms = self._raw, self._replica.now_ms
+        core, now_ms = self._core, self._replica.now_ms
         waiting, self._transfers = self._transfers, []
         for transfer in waiting:
-            if raw.lead not in (0, transfer.former):
-                transfer.done(raw.lead)
-            elif now_ms >= transfer.deadline_ms or (
-                raw.is_leader and raw.raft.lead_transferee == 0
-            ):
+            if core.lead not in (0, transfer.former):
+                transfer.done(core.lead)
+            elif now_ms >= transfer.deadline_ms or (core.is_leader and not core.successor):
                 transfer.done(Unavailable(TRANSFER_TOOK_TOO_LONG))
             else:
                 self._transfers.append(transfer)
@@ -335,11 +330,9 @@ class Membership:
             replica.propose_internal(MemberPromote(member), "the learner has caught up")
 
     def _is_caught_up(self, member: int) -> bool:
-        raw = self._raw
-        learner = raw.progress.get(member)
+        core = self._core
         return (
-            learner is not None
-            and learner.state == ProgressState.REPLICATE
-            and learner.match + CAUGHT_UP_ENTRIES >= raw.last_index
+            core.is_streaming_to(member)
+            and (core.match_of(member) or 0) + CAUGHT_UP_ENTRIES >= core.last_index
             and self._is_linked(member)
         )

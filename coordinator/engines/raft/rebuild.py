@@ -12,7 +12,6 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from coordinator.raft import StateType
 from coordinator.replica.replica import REBUILD
 from coordinator.wire.peer import StateWanted
 from coordinator.wire.raft import Message, MessageType, Snapshot, SnapshotMetadata
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from coordinator.node.faults.comparison import Comparison
     from coordinator.node.peers.outbox import Outbox
     from coordinator.node.snapshots.transfer import SnapshotSender
-    from coordinator.raft import RawNode
+    from coordinator.raft import RaftCore
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.machine import Machine
     from coordinator_sdk.errors import NotApplied
@@ -42,7 +41,7 @@ class Rebuild:
 
     Args:
         replica: This member's replica.
-        raw: Its Raft core.
+        core: Its Raft core.
         comparison: Knows which members have the majority's state.
         sender: Streams this member's state to others.
         outbox: Queues frames for the peers.
@@ -56,7 +55,7 @@ class Rebuild:
     def __init__(
         self,
         replica: Replica,
-        raw: RawNode,
+        core: RaftCore,
         comparison: Comparison,
         sender: SnapshotSender,
         outbox: Outbox,
@@ -68,7 +67,7 @@ class Rebuild:
         election_timeout_ms: int,
     ) -> None:
         self._replica = replica
-        self._raw = raw
+        self._core = core
         self._comparison = comparison
         self._sender = sender
         self._outbox = outbox
@@ -93,15 +92,14 @@ class Rebuild:
             if self._is_out_of_service:
                 self._resume_service()
             return
-        now_ms, raw = self._replica.now_ms, self._raw
+        now_ms, core = self._replica.now_ms, self._core
         if not self._is_out_of_service:
             self._leave_service(now_ms)
         if self._reported_index != self._machine.differs_from:
             self._replica.freeze(self._announce())
-        if raw.is_leader and now_ms < self._leads_until_ms:
+        if core.is_leader and now_ms < self._leads_until_ms:
             return
-        if raw.raft.state != StateType.FOLLOWER:
-            raw.resign()
+        core.resign()
         if now_ms >= self._due_ms and not self._is_receiving():
             self._request_state(now_ms)
 
@@ -110,8 +108,8 @@ class Rebuild:
         self._comparison.times_diverged += 1
         self._due_ms = now_ms + LOCATE_MS
         self._leads_until_ms = now_ms + self._election_timeout_ms
-        self._raw.bar(barred=True)  # The member still votes, but does not campaign.
-        if self._raw.is_leader:
+        self._core.allow_campaigns(is_allowed=False)
+        if self._core.is_leader:
             self._transfer_leadership()
 
     def _announce(self) -> NotApplied:
@@ -129,7 +127,7 @@ class Rebuild:
     def _resume_service(self) -> None:
         """Serve and campaign again, now that the state has been replaced."""
         self._is_out_of_service, self._reported_index = False, 0
-        self._raw.bar(barred=False)
+        self._core.allow_campaigns(is_allowed=True)
         self._on_diverged(None)
         _log.warning("rebuilt: this member's state matches the majority's again")
 
@@ -155,8 +153,8 @@ class Rebuild:
         message = Message(
             MessageType.MSG_SNAP,
             member,
-            self._raw.id,
-            self._raw.term,
+            self._core.id,
+            self._core.term,
             snapshot=Snapshot(b"", metadata),
             context=REBUILD,
         )

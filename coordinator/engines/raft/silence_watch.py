@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.raft.messages import NO_ONE
-from coordinator.raft.quorum import joint_committed
+from coordinator.raft import reached_by_majority
+from coordinator.state.machine import membership
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from coordinator.node.peers.silence_reports import SilenceReports
-    from coordinator.raft import RawNode
+    from coordinator.raft import RaftCore
 
 SILENCE_TIMEOUTS: Final = 0.75
 """The silence that is reported, in election timeouts. The client's own test adds to it."""
@@ -27,20 +27,20 @@ class SilenceWatch:
     """Reports each period of another member's silence once, while this member leads.
 
     Args:
-        raw: The Raft core.
+        core: The Raft core.
         heard_ms: When each member was last heard from, on the replica's clock.
         reports: Spreads the reports.
         timeout_ms: The election timeout.
     """
 
     def __init__(
-        self, raw: RawNode, heard_ms: Mapping[int, int], reports: SilenceReports, timeout_ms: int
+        self, core: RaftCore, heard_ms: Mapping[int, int], reports: SilenceReports, timeout_ms: int
     ) -> None:
-        self._raw = raw
+        self._core = core
         self._heard_ms = heard_ms
         self._reports = reports
         self._timeout_ms = timeout_ms
-        self._former_leader = NO_ONE
+        self._former_leader = 0
         self._majority_ms: int | None = None
         """When a majority was last heard from; None unless this member led at the last tick."""
         self._steady_since_ms = 0
@@ -49,16 +49,17 @@ class SilenceWatch:
 
     def tick(self, now_ms: int) -> None:
         """Report the members whose silence has reached the limit."""
-        raw = self._raw
-        if not raw.is_leader:
-            self._former_leader = raw.lead or self._former_leader
+        core = self._core
+        if not core.is_leader:
+            self._former_leader = core.lead or self._former_leader
             self._majority_ms = None
             self._reported.clear()
             return
         cutoff_ms = self._track_majority(now_ms) - SILENCE_TIMEOUTS * self._timeout_ms
         is_steady = self._steady_since_ms < cutoff_ms
-        others = {member: self._heard_ms.get(member, 0) for member in raw.progress}
-        others.pop(raw.id, None)
+        members = membership.configured(core.configuration)
+        others = {member: self._heard_ms.get(member, 0) for member in members}
+        others.pop(core.id, None)
         silent = {
             member: heard_ms
             for member, heard_ms in others.items()
@@ -66,15 +67,16 @@ class SilenceWatch:
             # The election has already shown that a majority did not hear the former leader.
             if is_steady or member == self._former_leader
         }
-        self._former_leader = NO_ONE
+        self._former_leader = 0
         if silent:
             self._reported.update(silent)
             self._reports.publish(list(silent), [one for one in others if one not in silent])
 
     def _track_majority(self, now_ms: int) -> int:
         """Return when a majority was last heard from, and start the count again after a gap."""
-        moments = {**self._heard_ms, self._raw.id: now_ms}
-        majority_ms = min(now_ms, joint_committed(*self._raw.voters, moments))
+        moments = {**self._heard_ms, self._core.id: now_ms}
+        voters = self._core.configuration.voters
+        majority_ms = min(now_ms, reached_by_majority(moments.get(voter, 0) for voter in voters))
         previous_ms, self._majority_ms = self._majority_ms, majority_ms
         if previous_ms is None or majority_ms - previous_ms > PAUSE_TIMEOUTS * self._timeout_ms:
             self._steady_since_ms = majority_ms

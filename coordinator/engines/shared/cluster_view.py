@@ -35,7 +35,8 @@ if TYPE_CHECKING:
 
     from coordinator.engines.shared.boot import BootedReplica
     from coordinator.node.cluster_view import ClusterHost, OnLeaseTimes
-    from coordinator.replica.effects import Append, Proposal
+    from coordinator.raft import Append
+    from coordinator.replica.effects import Proposal
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.machine import Machine
     from coordinator.wire.raft import Message

@@ -32,7 +32,7 @@ from coordinator.wire.peer_description import (
 
 if TYPE_CHECKING:
     from coordinator.config import Config
-    from coordinator.raft import RawNode
+    from coordinator.raft import RaftCore
     from coordinator.state.machine.machine import Machine
     from coordinator.storage.identity import MemberIdentity
 
@@ -191,14 +191,14 @@ def warn_of_changed_flags(config: Config, member: Member | None) -> None:
         )
 
 
-def describe(identity: MemberIdentity, machine: Machine, raw: RawNode) -> bytes:
+def describe(identity: MemberIdentity, machine: Machine, core: RaftCore) -> bytes:
     """Answer the inquiry of a member that wants to join."""
     # After a restart the state lags behind the log until a leader commits it again, so the entry by
     # which a member has started may not be applied yet.
-    is_current = raw.last_index <= machine.index or (raw.lead != 0 and machine.term == raw.term)
+    is_current = core.last_index <= machine.index or (core.lead != 0 and machine.term == core.term)
 
     def has_started(member: int) -> bool | None:
-        if machine.members[member].is_started or member == raw.lead:
+        if machine.members[member].is_started or member == core.lead:
             return True
         return False if is_current else None
 

@@ -41,7 +41,7 @@ from coordinator.storage.snapshot import finish_install
 from coordinator.storage.state import StateStore
 from coordinator.storage.wal import LogWriter, open_log
 from coordinator.wire.command import FORMAT
-from coordinator.wire.raft import HardState, SnapshotMetadata, decode_conf_change
+from coordinator.wire.raft import HardState, SnapshotMetadata
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -339,11 +339,10 @@ def _replay(machine: Machine, contents: LogContents) -> None:
 
 
 def _apply(machine: Machine, entry: Entry) -> None:
-    change = decode_conf_change(entry)
-    if change is not None:
+    if entry.type:
         # The members are about to be replaced, so only the entry's other effects matter.
-        decision = membership.decide(machine, change)
-        machine.apply_conf_change(entry, decision, machine.conf_state)
+        decision = membership.decide(machine, entry)
+        machine.apply_conf_change(entry, decision._replace(conf_state=machine.conf_state))
         return
     applied = machine.apply(entry)
     if isinstance(applied, Generator):

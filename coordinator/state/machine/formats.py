@@ -73,7 +73,7 @@ def fields_since(kinds: Iterable[type[Any]]) -> dict[Since, int]:
 def raised(machine: Machine) -> int:
     """Return the cluster's format for its current members; never lower than before."""
     configured = machine.conf_state
-    ids = {*configured.voters, *configured.learners, *configured.voters_outgoing}
+    ids = {*configured.voters, *configured.learners}
     least = min((_format_of(machine, member) for member in ids), default=OLDEST)
     return max(machine.format, least)
 

@@ -588,16 +588,15 @@ class Machine:
         effects = self.auth.take_effects(is_sorted=self.format >= features.SORTED_AUTH_HASH)
         self.hash_chain.mix(effects)
 
-    def apply_conf_change(self, entry: Entry, decision: Decision, conf_state: ConfState) -> Applied:
+    def apply_conf_change(self, entry: Entry, decision: Decision) -> Applied:
         """Apply a configuration change, or record that it was refused.
 
         Args:
             entry: The entry.
             decision: The result of `membership.decide` for it.
-            conf_state: The configuration that the consensus core now uses.
         """
         assert entry.index == self.index + 1, (entry.index, self.index)
-        former = self.conf_state
+        former, conf_state = self.conf_state, decision.conf_state
         if conf_state != former:
             self.conf_state = conf_state
             self.members_version += 1

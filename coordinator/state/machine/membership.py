@@ -1,9 +1,9 @@
 """Membership changes: how they are proposed, validated and applied.
 
-A change is a configuration change entry: the consensus core reads from it whose vote counts, and
-the state machine reads the command from the envelope in its context. All members validate a
-committed change alike, against the replicated state. A refused change reaches the core as a no-op,
-and the refusal is its outcome. As for any command, a retry gets the outcome of the first try.
+A change is an entry of its own type, with the command's envelope as its context. All members
+validate a committed change alike, against the replicated state, and pass the resulting voters and
+learners to the consensus core. A refused change leaves them as they are, and the refusal is its
+outcome. As for any command, a retry gets the outcome of the first try.
 """
 
 from __future__ import annotations
@@ -21,7 +21,14 @@ from coordinator.wire.etcd_texts import (
     NOT_LEARNER,
     URL_EXISTS,
 )
-from coordinator.wire.raft import ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState
+from coordinator.wire.raft import (
+    ConfChangeSingle,
+    ConfChangeType,
+    ConfChangeV2,
+    ConfState,
+    decode_conf_change,
+    encode_conf_change,
+)
 from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotApplied, NotFound
 from coordinator_sdk.protocol.cluster import (
     MemberAdd,
@@ -38,34 +45,32 @@ if TYPE_CHECKING:
     from coordinator.state.machine.machine import Machine
     from coordinator.state.machine.requests import Outcome
     from coordinator.wire.command import Envelope
-    from coordinator.wire.raft import AnyConfChange
+    from coordinator.wire.raft import Entry
 
 CHANGES: Final[tuple[type[Any], ...]] = (MemberAdd, MemberRemove, MemberPromote)
 """Commands that travel as a configuration change."""
-
-_NO_CHANGE: Final = ConfChangeV2(changes=(ConfChangeSingle(ConfChangeType.ADD_NODE, 0),))
-"""The core ignores a change of member 0."""
 
 
 class Decision(NamedTuple):
     """What all members do with a committed change.
 
     Attributes:
-        change: What to apply to the consensus core.
-        envelope: The command; None for a retry, or for a change without a command.
+        conf_state: The voters and learners afterwards.
+        envelope: The command; None for a retry.
         outcome: The refusal, or the outcome of an earlier try; None for a change that is accepted.
     """
 
-    change: AnyConfChange
+    conf_state: ConfState
     envelope: Envelope[Any] | None
     outcome: Outcome | None
 
 
-def conf_change_of(body: Any) -> ConfChangeV2:
-    """Return the configuration change that a command is proposed as, still without its context.
+def encode_change(body: Any, envelope: bytes) -> bytes:
+    """Return the payload of the entry that proposes a membership change.
 
     Args:
         body: One of `CHANGES`.
+        envelope: The same command in its encoded envelope.
     """
     if type(body) is MemberRemove:
         kind = ConfChangeType.REMOVE_NODE
@@ -73,31 +78,38 @@ def conf_change_of(body: Any) -> ConfChangeV2:
         kind = ConfChangeType.ADD_LEARNER_NODE
     else:
         kind = ConfChangeType.ADD_NODE
-    return ConfChangeV2(changes=(ConfChangeSingle(kind, body.member),))
+    return encode_conf_change(ConfChangeV2(0, (ConfChangeSingle(kind, body.member),), envelope))
 
 
-def decide(machine: Machine, change: AnyConfChange) -> Decision:
-    """Validate a committed change against the replicated state.
+def changed(former: ConfState, change: ConfChangeSingle) -> ConfState:
+    """Return the voters and learners after a change."""
+    voters = {*former.voters} - {change.node_id}
+    learners = {*former.learners} - {change.node_id}
+    if change.type is ConfChangeType.ADD_NODE:
+        voters.add(change.node_id)
+    elif change.type is ConfChangeType.ADD_LEARNER_NODE:
+        learners.add(change.node_id)
+    return ConfState(tuple(sorted(voters)), tuple(sorted(learners)))
 
-    Returns:
-        The change for the consensus core, and the rest for `Machine.apply_conf_change`.
+
+def decide(machine: Machine, entry: Entry) -> Decision:
+    """Validate a committed change against the replicated state, for `Machine.apply_conf_change`.
 
     Raises:
         UnknownCommand: This program is too old for the log.
     """
-    if not change.context:
-        return Decision(change, None, None)
+    change, former = decode_conf_change(entry.data), machine.conf_state
     envelope = machine.codec.decode(change.context)
     machine.clock_ms = max(machine.clock_ms, envelope.clock_ms)
     if envelope.client and (outcome := machine.earlier_outcome(envelope)) is not None:
-        return Decision(_NO_CHANGE, None, outcome)
+        return Decision(former, None, outcome)
     if machine.auth.enabled and (refused := machine.authorize(envelope)) is not None:
-        return Decision(_NO_CHANGE, envelope, refused)
+        return Decision(former, envelope, refused)
     try:
         check(machine, envelope.body)
     except NotApplied as error:
-        return Decision(_NO_CHANGE, envelope, machine.refusal(error))
-    return Decision(change, envelope, None)
+        return Decision(former, envelope, machine.refusal(error))
+    return Decision(changed(former, change.changes[0]), envelope, None)
 
 
 def check(machine: Machine, body: Any) -> None:
@@ -231,7 +243,7 @@ def peer_urls(machine: Machine, own: int) -> dict[int, tuple[str, ...]]:
 
 def configured(state: ConfState) -> tuple[int, ...]:
     """Return all members of a configuration, voters and learners."""
-    return state.voters + state.learners + state.voters_outgoing
+    return state.voters + state.learners
 
 
 def _record_of(machine: Machine, member: int) -> Member:

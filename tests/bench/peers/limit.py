@@ -20,7 +20,10 @@ def limit_ms(placement: Placement, *, trip_ms: float, local_ms: float, sync_ms: 
     A commit needs the client's trip to its member, and the leader's trip to a follower.
     The two members sync at the same time, so only one sync counts.
     A follower adds a trip: it forwards the request, and then learns of the commit.
+    A read needs one trip between members, and no sync.
     """
+    if not placement.commits:
+        return local_ms + trip_ms
     trips = 1 if placement.at_leader else 2
     return placement.commits * (local_ms + trips * trip_ms + sync_ms)
 

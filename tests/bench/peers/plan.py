@@ -35,7 +35,7 @@ class Placement:
     Attributes:
         round_trip_ms: The delay between any two members.
         at_leader: Whether the clients use the leader or a follower.
-        commits: How many consecutive commits the operation needs.
+        commits: How many consecutive commits the operation needs; 0 for a read.
     """
 
     round_trip_ms: int
@@ -118,6 +118,12 @@ ZONES = {
     )
     for role in ("leader", "follower")
 }
+ZONES["discover_20ms_follower"] = replace(
+    ZONES["register_20ms_follower"],
+    title="linearizable discovery; 20 ms, follower",
+    workload="discover",
+    placement=Placement(20, at_leader=False, commits=0),
+)
 ON_ONE: dict[str, Compared] = {
     "put_c1": Compared(
         "put, one caller", "p50_ms", "ms p50", (*SYNCED, "redis-everysec"), "put_c1"

@@ -17,7 +17,7 @@ from coordinator.wire.peer import (
     decode_frame,
 )
 from tests.node.replicas import Replicas
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 CLUSTER = 5
 
@@ -73,13 +73,13 @@ class One:
         self.failures: list[BaseException] = []
         self.turns: list[None] = []
         self.book = Book()
-        parts = "forwarding keepalive failover sender receiver statuses comparison rebuild relay"
+        parts = "forwarding keepalive sender receiver statuses comparison rebuild relay"
         others: dict[str, Any] = dict.fromkeys(parts.split(), self.book)
         self.peers = Peers(
             identity=MemberIdentity(member_id=1, directory_id=11, cluster_id=CLUSTER),
             incarnation=77,
             replica=self.replica,
-            raw=raw_of(self.replica),
+            core=core_of(self.replica),
             network=self.network,  # type: ignore[arg-type]
             outbox=self.outbox,
             own_urls=("http://127.0.0.1:1",),

@@ -92,9 +92,9 @@ async def test_interrupted_first_start_resumes(
         elif step == "open_state":
             patch.setattr(boot, "_begin_cluster", crash)
         elif step == "begin":
-            patch.setattr(boot, "raft_storage", crash_now)
+            patch.setattr(boot, "load_log", crash_now)
         else:
-            patch.setattr(boot, "RawNode", crash_now)
+            patch.setattr(boot, "RaftCore", crash_now)
         with pytest.raises(Crash):
             await boot.boot(config(first), DOMAINS, SystemEnvironment(), lambda *_: None)
     async with running(copied(first, second)) as node:
@@ -107,7 +107,7 @@ async def test_failed_start_leaves_nothing_open(tmp_path: Path, monkeypatch: pyt
     """A failed start closes what it opened: no thread is left, and another start may follow."""
     threads = threading.active_count()
     with monkeypatch.context() as patch:
-        patch.setattr(boot, "raft_storage", crash_now)
+        patch.setattr(boot, "load_log", crash_now)
         with pytest.raises(Crash):
             await boot.boot(config(tmp_path), DOMAINS, SystemEnvironment(), lambda *_: None)
     # The loop's own threads for blocking calls stay.

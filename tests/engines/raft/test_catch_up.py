@@ -2,7 +2,7 @@
 
 from coordinator.wire.raft import MessageType
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.replica.watched import Watched
 from tests.support.virtual import VirtualCluster, play
 
@@ -10,12 +10,13 @@ from tests.support.virtual import VirtualCluster, play
 def test_an_unanswered_probe_is_repeated_without_its_entries():
     """A slow follower gets no further copies of the entries, and a lost probe is still repaired."""
     group = Watched()
-    raw_of(group.leader).report_unreachable(2)
     group.loses = lambda message: message.type == MessageType.MSG_APP and message.to == 2
     group.seen.clear()
     group.execute(Put(b"a", b"1"))
+    core_of(group.leader).report_unreachable(2)
     group.tick(5)
-    assert [len(each.entries) for each in group.seen if group.loses(each)] == [1, 0, 0, 0, 0, 0]
+    counts = [len(each.entries) for each in group.seen if group.loses(each)]
+    assert counts == [1, 0] + [0] * 5, "the entry and its commit, then one probe in each tick"
     group.loses = lambda message: False
     group.tick()
     assert group.by_id[2].machine.index == group.leader.machine.index

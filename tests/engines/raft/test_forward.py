@@ -4,7 +4,6 @@ in doubt."""
 from __future__ import annotations
 
 from coordinator.engines.raft import forward
-from coordinator.raft.messages import NO_ONE
 from coordinator.replica.effects import VALID_MS
 from coordinator.state.machine.requests import Outcome
 from coordinator.wire.etcd_texts import NOT_READY
@@ -21,7 +20,7 @@ from coordinator_sdk.protocol.cluster import ClientRegister, MemberAdd, MemberPr
 from coordinator_sdk.protocol.kv import Put
 from tests.node.exchange import PATIENCE_MS, Exchange, Thing
 from tests.node.replicas import TICK_MS
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of, forget_leader
 
 PATIENCE_TICKS = PATIENCE_MS // TICK_MS
 PUT = Put(b"a", b"1")
@@ -63,7 +62,7 @@ def test_a_follower_forwards_a_command():
 def test_a_command_waits_for_a_leader():
     """Without a leader a command waits, and is sent once there is one."""
     group = Exchange()
-    raw_of(group.by_id[2]).forget_leader()
+    forget_leader(group.by_id[2])
     outcomes = group.submit(2, PUT)
     assert (outcomes, group.count(Forward)) == ([], 0)
     group.tick()
@@ -75,7 +74,7 @@ def test_a_command_without_a_leader_is_refused_in_time():
     group = Exchange()
     group.down = {1, 3}
     group.tick(30)
-    assert group.by_id[2].standing.lead == NO_ONE
+    assert group.by_id[2].standing.lead == 0
     outcomes = group.submit(2, PUT, client=5, sequence=1)
     group.tick(PATIENCE_TICKS)
     assert outcomes == []
@@ -169,7 +168,7 @@ def test_a_command_in_doubt_is_not_refused():
     group.unlinked = {(2, 1)}
     group.tick(VALID_MS // TICK_MS - 2)
     group.unlinked.clear()
-    assert group.by_id[2].standing.lead == NO_ONE
+    assert group.by_id[2].standing.lead == 0
     assert outcomes == []
     group.loses = lambda *_: False
     group.heal()
@@ -230,12 +229,13 @@ def test_a_leader_that_drops_proposals_is_retried_once_per_tick():
     """While the leader proposes nothing, as during a transfer, the command is retried once per
     tick."""
     group = Exchange()
-    raw_of(group.leader).raft.lead_transferee = 3
+    group.down = {3}
+    core_of(group.leader).transfer_leadership(3)
     outcomes = group.submit(2, PUT)
     assert (outcomes, group.count(Forward)) == ([], 1)
     group.tick()
     assert group.count(Forward) == 2
-    raw_of(group.leader).raft.lead_transferee = NO_ONE
+    core_of(group.leader).transfer_leadership(1)
     group.tick()
     assert code(outcomes) == ""
 

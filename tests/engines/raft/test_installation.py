@@ -16,7 +16,7 @@ from coordinator.wire.raft import ConfState, Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Compact, Delete, Event, Put, Watch
 from tests.node.installing import LEADER, MemoryEnvironment, Target
 from tests.node.running import copied
-from tests.replica.raw import order_of, raw_of
+from tests.replica.cores import core_of, log_of, order_of
 from tests.support.stepped import SteppedMember, state_of
 
 pytestmark = pytest.mark.medium
@@ -84,7 +84,7 @@ async def test_installed_state_equals_the_senders(target: Target):
     assert target.let_go == 1
     assert target.persistence._write_behind.durable_index == leader.machine.index
     assert target.replica.standing.committed == leader.machine.index
-    assert raw_of(target.replica).applied == leader.machine.index
+    assert log_of(target.replica).applied == leader.machine.index
     await target.stop()
     await target.start()
     assert state_of(target.machine) == state_of(leader.machine)
@@ -97,9 +97,9 @@ async def test_log_continues_after_the_snapshot(target: Target):
     for number in range(3):
         leader.execute(Put(b"later", b"%d" % number))
     first = target.machine.index + 1
-    entries = order_of(leader.replica).log.entries(first, leader.machine.index + 1)
+    entries = log_of(leader.replica).entries_after(first - 1)
     term = target.replica.standing.term
-    raw_of(target.replica).step(
+    core_of(target.replica).receive(
         Message(
             MessageType.MSG_APP,
             target.booted.identity.member_id,
@@ -266,7 +266,7 @@ async def test_entries_covered_by_the_snapshot_are_not_applied_twice(target: Tar
     await target.turn()
     await finishing
     assert state_of(target.machine) == state_of(leader.machine)
-    assert raw_of(replica).applied == leader.machine.index
+    assert log_of(replica).applied == leader.machine.index
 
 
 async def test_reads_of_the_past_wait_for_the_new_database(
@@ -294,7 +294,7 @@ async def test_snapshot_of_a_deposed_leader_is_removed(target: Target):
     await target.lead()
     before = state_of(target.machine)
     leader = leader_of(target)
-    raw_of(target.replica).campaign()
+    core_of(target.replica).campaign()
     finishing = await target.receive(await snapshot_of(leader), term=1)
     await finishing
     await target.turn()

@@ -13,7 +13,7 @@ from coordinator_sdk.errors import CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import LeaseGrant
 from tests.node.exchange import PATIENCE_MS, Exchange, Thing
 from tests.node.replicas import TICK_MS
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of, forget_leader
 
 TTL_MS = 5000
 LEASE = 9
@@ -244,8 +244,8 @@ def test_a_renewal_sent_to_a_deposed_leader_reaches_the_next():
     assert answers == []
     group._deliver = deliver  # type: ignore[method-assign]
     for member in (2, 3):
-        raw_of(group.by_id[member]).forget_leader()
-    raw_of(group.by_id[2]).campaign()
+        forget_leader(group.by_id[member])
+    core_of(group.by_id[2]).campaign()
     group.settle()
     assert group.leader.standing.id == 2
     group.tick(2)

@@ -6,8 +6,9 @@ import pytest
 
 from coordinator.engines.raft.leader_watch import LeaderWatch
 from coordinator.node.faults.serving import Cause
+from coordinator.wire.raft import Message, MessageType
 from tests.node.replicas import Replicas
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 TIMEOUT_MS = 1000
 
@@ -17,12 +18,12 @@ class Watched:
 
     def __init__(self, id: int, voters: int = 3) -> None:
         self.group = Replicas(voters)
-        self.raw = raw_of(self.group.by_id[id])
+        self.core = core_of(self.group.by_id[id])
         self.heard: dict[int, int] = {}
         self.is_linked = True
         self.now_ms = self.slept_ms = 0
         self.leader_watch = LeaderWatch(
-            self.raw,
+            self.core,
             self.heard,
             is_linked=lambda member: self.is_linked,
             timeout_ms=TIMEOUT_MS,
@@ -49,7 +50,7 @@ def test_a_leader_without_quorum_is_leaderless_after_one_timeout():
     alone.pass_ms(3000)
     assert len(alone.lost_at_ms) == 1
     assert 4000 < alone.lost_at_ms[0] <= 4000 + 200
-    assert alone.raw.is_leader
+    assert alone.core.is_leader
     assert alone.leader_watch.is_leaderless
     alone.pass_ms(100, 3)
     assert not alone.leader_watch.is_leaderless
@@ -61,7 +62,7 @@ def test_stepping_down_does_not_restart_the_leaderless_timer():
     alone = Watched(1)
     alone.pass_ms(1000, 2, 3)
     alone.pass_ms(800)
-    alone.raw.raft.become_follower(alone.raw.term, 0)
+    alone.core.resign()
     alone.pass_ms(400)
     assert len(alone.lost_at_ms) == 1
     assert alone.leader_watch.is_leaderless
@@ -102,7 +103,7 @@ def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
     follower = Watched(2)
     follower.pass_ms(1000, 1)
     follower.pass_ms(1500)
-    follower.raw.forget_leader()
+    follower.core.report_death(1)
     follower.pass_ms(500)
     assert not follower.lost_at_ms
     assert not follower.leader_watch.is_leaderless
@@ -116,9 +117,9 @@ def test_a_timely_election_sends_no_client_away(gap_ms: int):
     """No client is sent away if a leader is found within two timeouts."""
     follower = Watched(2)
     follower.pass_ms(1000, 1)
-    follower.raw.forget_leader()
+    follower.core.report_death(1)
     follower.pass_ms(gap_ms)
-    follower.raw.raft.become_follower(follower.raw.term + 1, 3)
+    follower.core.receive(Message(MessageType.MSG_HEARTBEAT, 2, 3, follower.core.term + 1))
     follower.pass_ms(1000, 3)
     assert not follower.lost_at_ms
 
@@ -146,14 +147,14 @@ def test_leaderless_time_includes_system_sleep():
     follower.leader_watch.on_found.append(lambda: ended.append(follower.now_ms))
     follower.pass_ms(1000, 1)
     assert follower.leader_watch.leaderless_ms == 0
-    follower.raw.forget_leader()
+    follower.core.report_death(1)
     follower.pass_ms(5000)
     assert follower.leader_watch.leaderless_ms == 5000
     follower.slept_ms = 3_600_000
     follower.pass_ms(100)
     assert follower.leader_watch.leaderless_ms == 3_605_100
     assert not ended
-    follower.raw.raft.become_follower(follower.raw.term + 1, 3)
+    follower.core.receive(Message(MessageType.MSG_HEARTBEAT, 2, 3, follower.core.term + 1))
     follower.pass_ms(100, 3)
     assert follower.leader_watch.leaderless_ms == 0
     assert ended == [follower.now_ms]

@@ -42,7 +42,7 @@ from coordinator_sdk.protocol.cluster import (
 from coordinator_sdk.protocol.kv import Put
 from tests.node.replicas import Replicas
 from tests.node.running import config, running
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of, forget_leader
 
 URL = "http://127.0.0.1:2390"
 LEARNER = MemberAdd([URL], member=4)
@@ -125,7 +125,7 @@ def test_the_strict_check_can_be_switched_off():
     leader = group.leader
     lenient = Membership(
         leader,
-        raw_of(leader),
+        core_of(leader),
         is_linked=lambda other: False,
         schedule=lambda: None,
         election_timeout_ms=1000,
@@ -231,8 +231,11 @@ def test_leadership_moves_to_the_longest_log_by_default():
     group.down = {2}
     group.execute(Put(b"a", b"1"))
     group.down = set()
-    progress = raw_of(group.leader).raft.tracker.progress
-    assert progress[2].match < progress[3].match
+    core = core_of(group.leader)
+    lagging, current = core.match_of(2), core.match_of(3)
+    assert lagging is not None
+    assert current is not None
+    assert lagging < current
     assert transfer(group) == [3]
     group.down = {1}
     assert transfer(group, member=3) == [2]
@@ -286,7 +289,7 @@ async def test_a_transfer_can_be_awaited():
 def test_a_transfer_without_a_leader_fails():
     """A member that knows no leader reports that."""
     group = Replicas(3)
-    raw_of(group.by_id[2]).forget_leader()
+    forget_leader(group.by_id[2])
     [error] = transfer(group, 3, member=2)
     assert isinstance(error, NoLeader)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
@@ -14,7 +15,7 @@ from coordinator.engines.raft.exchange import (
     TWO_PROCESSES,
 )
 from coordinator.node.peers import outbox as outbox_module
-from coordinator.raft import InvariantBroken, ProgressState
+from coordinator.raft import LogInconsistent
 from coordinator.state.machine.members import Member
 from coordinator.storage.identity import MemberIdentity
 from coordinator.wire.peer import (
@@ -28,7 +29,7 @@ from coordinator.wire.peer import (
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Put
 from tests.engines.raft.fake_peers import CLUSTER, One
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 # ---------------------------------------------------------------- who is who
 
@@ -149,19 +150,19 @@ def test_a_follower_far_behind_gets_frames_that_fit():
     for number in range(40):
         group.execute(Put(b"%d" % number, bytes(1 << 20)))
     group.down = set()
-    raw_of(leader).report_unreachable(3)
+    core_of(leader).report_unreachable(3)
     leader.tick()
     follower = group.by_id[3]
     found: list[Message] = []
     while len(found) < 2:
         found = [message for message in leader.turn().messages if message.to == 3]
         for message in found:
-            raw_of(follower).step(message)
+            core_of(follower).receive(message)
         answers = follower.turn()
         for append in answers.appends:
             follower.order.persisted(append)
         for message in [*answers.messages, *follower.turn().messages]:
-            raw_of(leader).step(message)
+            core_of(leader).receive(message)
     assert len(found) > 4
     one.peers.send(found)
     sizes = [len(encode_frame(frame)) for _, frame in one.network.sent]
@@ -176,14 +177,13 @@ def test_drops_by_a_full_link_are_reported():
     one.network.room = 0
     one.outbox.forward(2, Forward(4, b"x"))
     one.outbox.renew(2, Renew(5, [1]))
-
-    def state() -> ProgressState:
-        return raw_of(one.replica).raft.tracker.progress[2].state
-
-    assert state() == ProgressState.REPLICATE
-    one.peers.send([])
+    core = core_of(one.replica)
+    core.propose([b"x"])
+    messages = one.replica.turn().messages
+    assert core.is_streaming_to(2)
+    one.peers.send(messages)
     assert one.book.calls == [("unsent", [4]), ("unsent", [5])]
-    assert state() == ProgressState.PROBE
+    assert not core.is_streaming_to(2)
 
 
 def test_a_full_link_drops_the_rest_of_the_turn(monkeypatch: pytest.MonkeyPatch):
@@ -218,7 +218,7 @@ def test_a_snapshot_is_sent_outside_of_frames():
 def test_placements_are_handled_before_the_entries_are_applied():
     """The parts of a frame are handled in an order in which no answer arrives too late."""
     one = One()
-    one.peers.raw = one.book  # type: ignore[assignment]
+    one.peers.core = one.book  # type: ignore[assignment]
     message = Message(MessageType.MSG_HEARTBEAT_RESP, 1, 2, 2)
     frame = PeerFrame(
         [Placed(1, 2, 3)], [Forward(2, b"")], [Renew(3, [])], [Renewed(4, [])], [message]
@@ -230,7 +230,7 @@ def test_placements_are_handled_before_the_entries_are_applied():
         ("take", Forward),
         ("take", Renew),
         ("take_answer", Renewed),
-        ("step", Message),
+        ("receive", Message),
     ]
     assert one.turns == [None]
 
@@ -248,14 +248,15 @@ def test_an_unreadable_frame_is_ignored():
         Message(MessageType.MSG_HEARTBEAT, 1, 3, 9),
         Message(MessageType.MSG_HEARTBEAT, 3, 2, 9),
         Message(MessageType.MSG_SNAP, 1, 2, 9),
-        Message(MessageType.MSG_PROP, 1, 2, 0, entries=[Entry(data=b"x")]),
-        Message(MessageType.MSG_HUP, 1, 2),
-        Message(MessageType.MSG_UNREACHABLE, 1, 2),
+        # These types have no name here, because members never send them.
+        Message(cast("MessageType", 2), 1, 2, 0, entries=[Entry(data=b"x")]),
+        Message(cast("MessageType", 0), 1, 2),
+        Message(cast("MessageType", 10), 1, 2),
         Message(MessageType.MSG_APP_RESP, 1, 9, 2),
     ],
 )
 def test_forbidden_raft_messages_are_ignored(message: Message):
-    """Messages for or from another member, local messages, snapshots and commands are skipped."""
+    """Messages for or from another member, snapshots, and types that are never sent are skipped."""
     one = One()
     term, last = one.replica.standing.term, one.replica.standing.last_index
     sender = 9 if message.from_ == 9 else 2
@@ -268,21 +269,21 @@ def test_forbidden_raft_messages_are_ignored(message: Message):
 def test_a_transfer_request_may_be_forwarded():
     """A follower sends a transfer request in the name of the intended leader."""
     one = One()
-    wish = Message(MessageType.MSG_TRANSFER_LEADER, 1, 3)
+    wish = Message(MessageType.MSG_TRANSFER_LEADER, 1, 3, one.replica.standing.term)
     one.peers.received(2, encode_frame(PeerFrame(messages=[wish])))
-    assert raw_of(one.replica).raft.lead_transferee == 3
+    assert core_of(one.replica).successor == 3
 
 
 def test_a_broken_invariant_stops_the_member():
     """An impossible message, such as a commit beyond this member's log, stops the member."""
     one = One()
     replica = one.group.by_id[2]
-    one.peers.raw = raw_of(replica)
+    one.peers.core = core_of(replica)
     one.peers.identity = MemberIdentity(member_id=2, directory_id=2, cluster_id=CLUSTER)
     beyond = Message(MessageType.MSG_HEARTBEAT, 2, 1, replica.standing.term, commit=1000)
     one.peers.received(1, encode_frame(PeerFrame(messages=[beyond])))
     [failure] = one.failures
-    assert isinstance(failure, InvariantBroken)
+    assert isinstance(failure, LogInconsistent)
 
 
 def test_a_broken_link_leaves_its_messages_in_doubt():
@@ -295,8 +296,15 @@ def test_a_broken_link_leaves_its_messages_in_doubt():
     assert one.book.calls == [("lost", 2)] * 3
     assert one.turns == [None, None]
     one.peers.linked(2)
-    one.peers.process_died(2)
-    assert one.book.calls[-1] == ("process_died", 2)
+    assert one.book.calls[-1] == ("linked", 2)
+
+
+def test_the_death_of_the_leader_is_reported_to_the_core():
+    """The follower forgets the leader, and gets a turn in which to schedule its campaign."""
+    one = One()
+    one.peers.core = core_of(one.group.by_id[2])
+    one.peers.process_died(1)
+    assert (one.peers.core.lead, one.turns) == (0, [None])
 
 
 # ---------------------------------------------------------------- who is who

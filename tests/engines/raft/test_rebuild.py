@@ -9,15 +9,17 @@ from typing import Any
 import msgspec
 import pytest
 
+from coordinator.engines.raft import installation
 from coordinator.node.environment import SystemEnvironment
 from coordinator.replica.replica import REBUILD
 from coordinator.storage.errors import MetadataDamaged
 from coordinator.storage.stream import read_snapshot
-from coordinator.wire.raft import ConfState, decode_message, encode_message
+from coordinator.wire.raft import ConfState, Message, MessageType, decode_message, encode_message
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.kv import Put
 from tests.node.installing import LEADER, MemoryEnvironment, Target
 from tests.node.running import copied
+from tests.replica.cores import core_of, log_of
 from tests.support.stepped import SteppedMember, state_of
 
 pytestmark = pytest.mark.medium
@@ -150,4 +152,22 @@ async def test_pending_reads_are_refused_once_the_state_diverges(tmp_path: Path)
     refusal = Unavailable("wrong")
     target.replica.freeze(refusal)
     assert answers == [refusal, refusal]
+    await target.stop()
+
+
+async def test_a_rebuild_never_gets_ahead_of_the_stored_log(tmp_path: Path, monkeypatch):
+    """After a crash, the entries on disk up to the state's index would count as committed."""
+    monkeypatch.setattr(installation, "COMMIT_SECONDS", 0)
+    target, leader = await follower_of(tmp_path, "memory")
+    core, index, term = core_of(target.replica), target.machine.index, target.machine.term
+    leader.execute(Put(b"later", b"1"))
+    entries = log_of(leader.replica).entries_after(index)
+    core.receive(
+        Message(MessageType.MSG_APP, core.id, LEADER, core.term, term, index, entries, index + 1)
+    )
+    await rebuild(target, leader)
+    assert (core.committed, target.machine.index) == (index + 1, index)
+    await target.turn()
+    await rebuild(target, leader)
+    assert state_of(target.machine) == state_of(leader.machine)
     await target.stop()

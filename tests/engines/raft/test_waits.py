@@ -155,14 +155,14 @@ def test_a_hand_over_waits_for_no_timer(holder: int, waiter: int, expected: Wait
     trace(scene)
 
 
-@pytest.mark.parametrize(("reader", "expected"), [(LEADER, Waits(2, 0)), (FOLLOWER, Waits(4, 0))])
-def test_a_read_waits_for_one_round_of_heartbeats(reader: int, expected: Waits):
+@pytest.mark.parametrize("reader", [LEADER, FOLLOWER])
+def test_a_read_waits_for_one_round_trip(reader: int):
     """A linearizable read waits neither for a tick nor for a commit that is held back."""
 
     async def scene(nodes: list[Node]) -> None:
         for _ in range(ROUNDS):
             await nodes[LEADER].execute(Put(b"key", b"value"))
-            assert await waits_of(fresh(nodes[reader])) == expected
+            assert await waits_of(fresh(nodes[reader])) == Waits(2, 0)
             assert nodes[reader].revision == nodes[LEADER].revision
 
     trace(scene)

@@ -89,7 +89,10 @@ class MemoryStream:
             self._forget()
             if not is_complete and not self._is_broken:
                 self._is_broken = True
-                self._source.post(self._target, self._inbox.put_nowait, BROKEN)
+                if not self._source.post(self._target, self._inbox.put_nowait, BROKEN):
+                    # Behind a cut, the receiver gives up by itself, as a real one does.
+                    silence = self._source.switchboard.silence_seconds
+                    self._target.later(silence, self._inbox.put_nowait, BROKEN)
 
     def end_of(self, network: MemoryNetwork, *, is_silent: bool) -> None:
         """Learn that one of the two has died; the other notices sooner or later."""

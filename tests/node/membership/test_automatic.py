@@ -22,7 +22,7 @@ from coordinator.wire.peer_description import (
 from coordinator.wire.raft import Entry
 from tests.node.membership.booting import URLS, booted, closed, config
 from tests.node.running import lose_state
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of, log_of
 
 OTHERS = [
     DescribedMember(1, "a", [URLS["a"]], False, True),
@@ -85,14 +85,14 @@ def test_earlier_releases_exchange_descriptions_with_this_one() -> None:
 async def test_a_member_with_unapplied_entries_vouches_for_nobody(tmp_path: Path) -> None:
     """Without a leader, a member whose log is ahead of its state cannot tell who has never run."""
     member = await closed(await booted(config(tmp_path)))
-    raw = raw_of(member.replica)
+    core = core_of(member.replica)
 
     def reported() -> set[bool | None]:
-        answer = decode_description(describe(member.identity, member.machine, raw))
+        answer = decode_description(describe(member.identity, member.machine, core))
         return {each.has_started for each in answer.members}
 
     assert reported() == {False}
-    raw.raft.log.append([Entry(term=1, index=raw.last_index + 1)])
+    log_of(member.replica).extend([Entry(term=1, index=core.last_index + 1)])
     assert reported() == {None}
 
 

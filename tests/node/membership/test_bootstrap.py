@@ -24,7 +24,7 @@ from coordinator.wire.raft import ConfState
 from tests.node.membership.booting import CLUSTER, URLS, booted, closed, config
 from tests.node.running import config as lone_config
 from tests.node.running import copied, lose_state
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 PARSED = InitialCluster.parse(CLUSTER, "t")
 
@@ -206,10 +206,10 @@ async def test_a_joining_member_gets_its_ids_from_a_peer(tmp_path: Path):
     assert member.machine.index == 0
     assert not member.is_only_voter
     assert member.machine.conf_state == ConfState()
-    raw = raw_of(member.replica)
+    core = core_of(member.replica)
     for _ in range(100):
-        raw.tick()
-    assert (raw.term, raw.lead, raw.last_index) == (boot.FIRST_TERM, 0, 0)
+        core.tick()
+    assert (core.term, core.lead, core.last_index) == (boot.FIRST_TERM, 0, 0)
 
 
 @pytest.mark.slow
@@ -309,7 +309,7 @@ async def test_a_member_describes_its_cluster(tmp_path: Path):
     """A member's answer to an inquiry holds what a joining member needs."""
     member = await closed(await booted(config(tmp_path)))
     description = decode_description(
-        bootstrap.describe(member.identity, member.machine, raw_of(member.replica))
+        bootstrap.describe(member.identity, member.machine, core_of(member.replica))
     )
     assert (description.cluster, description.member) == (
         member.identity.cluster_id,

@@ -23,7 +23,7 @@ from coordinator.wire.raft import (
     decode_message,
 )
 from tests.node.installing import LEADER, MemoryEnvironment, Target, put
-from tests.replica.raw import order_of
+from tests.replica.cores import log_of
 from tests.support.stepped import state_of
 
 Stream = Callable[[int, bytes, AsyncIterator[bytes]], Any]
@@ -194,20 +194,20 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
         await put(source, 1000)
         await source.persistence.flush()
         source.persistence.tick()
-    assert order_of(source.replica).log.first_index() <= index + 1
+    assert log_of(source.replica).base_index <= index
     network.hold(5).set()
     assert await done
     await put(source, 1000)
     await source.persistence.flush()
     source.persistence.tick()
-    assert order_of(source.replica).log.first_index() <= index + 1
+    assert log_of(source.replica).base_index <= index
     # The member is about to be where the log ends: nothing more is kept for it.
     match[5] = source.replica.standing.last_index
     await until_idle(sender)
     await put(source, 10)
     await source.persistence.flush()
     source.persistence.tick()
-    assert order_of(source.replica).log.first_index() > index + 1000
+    assert log_of(source.replica).base_index >= index + 1000
 
 
 @pytest.mark.medium

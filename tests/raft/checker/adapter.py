@@ -12,7 +12,11 @@ TICK_MS = 100
 
 
 class Limits(NamedTuple):
-    """The settings that a run varies. The defaults are the product's."""
+    """The settings that a run varies. The defaults are the product's.
+
+    Attributes:
+        apply_bytes: Only the released core has this limit.
+    """
 
     election_ticks: int = 10
     message_bytes: int = 1 << 20

@@ -59,10 +59,10 @@ SMALL = {
         limits=Limits(message_bytes=1),
     ),
     "reads": Bounds(
-        THREE, {"read": 1, "election": 1, "isolate": 1, "delay": 1}, total=2, prepare=_led
+        THREE, {"read": 1, "election": 1, "isolate": 1, "delay": 1}, total=3, prepare=_led
     ),
     "snapshots": Bounds(
-        THREE, {"propose": 1, "election": 1, "restart": 1, "delay": 1}, total=1, prepare=_behind
+        THREE, {"propose": 1, "election": 1, "restart": 1, "delay": 1}, total=2, prepare=_behind
     ),
     "transfers": Bounds(
         THREE, {"transfer": 1, "propose": 1, "read": 1, "delay": 1}, total=2, prepare=_led
@@ -85,7 +85,11 @@ SMALL = {
         prepare=_led,
     ),
     "all-orders": Bounds(
-        (1, 2), {"propose": 1, "read": 1, "restart": 1}, total=2, is_unordered=True, prepare=_led
+        (1, 2),
+        {"propose": 1, "read": 1, "restart": 1, "election": 1},
+        total=2,
+        is_unordered=True,
+        prepare=_led,
     ),
 }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -52,7 +53,7 @@ class Group:
         draw: random.Random | None = None,
         base: int = 1,
     ) -> None:
-        draw = draw or random.Random(0)
+        self._draw = draw = draw or random.Random(0)
         founded = Disk.of_founder(voters, learners, base)
         self.members = {
             each: Member(
@@ -65,6 +66,10 @@ class Group:
         self.network: list[Event] = []
         self.trace: list[Event] = []
         self._disks = Disks(self.members)
+
+    def add(self, member: int, start: Start) -> None:
+        """Start a member that waits to join."""
+        self.members[member] = Member(member, start, Disk(), self.limits, self._draw)
 
     def run(self, event: Event, *, turn: bool = True) -> None:
         self.trace.append(event)
@@ -90,6 +95,20 @@ class Group:
         taken = [each for each in self.network if chosen(each)]
         self.network = [each for each in self.network if not chosen(each)]
         return taken
+
+    def hold(self, sender: int, receiver: int) -> list[Event]:
+        """Remove everything that is in flight on one link, and return it."""
+        return self.take(lambda each: (each.sender, each.member) == (sender, receiver))
+
+    def deliver(self, events: list[Event]) -> None:
+        for event in events:
+            self.run(event)
+
+    def pass_on(self, *route: int) -> None:
+        """Deliver what is in flight on each link of a route. Each sender first syncs its writes."""
+        for sender, receiver in itertools.pairwise(route):
+            self.settle(sender, applies=False)
+            self.deliver(self.hold(sender, receiver))
 
     def lose(self, event: Event) -> None:
         """Lose an event that was taken from the network. A snapshot's sender learns of that."""

@@ -96,6 +96,8 @@ class History:
             previous_term = record.term
 
     def acknowledged(self, member: int, term: int, index: int, entry_term: int) -> None:
+        if term not in self.leaders:
+            raise Violation("true acknowledgment", f"{member} follows nobody in term {term}")
         if entry_term != term and not self.leaders[term][1].holds(index, entry_term):
             raise Violation(
                 "true acknowledgment",
@@ -106,10 +108,13 @@ class History:
         self,
         member: int,
         term: int,
+        is_leader: bool,
         records: tuple[Record, ...],
         configurations: tuple[tuple[int, ...], ...],
     ) -> None:
         """Check a rise of a commit index, decided under one of the given sets of voters."""
+        if is_leader and records[-1].position > self.commit and records[-1].term != term:
+            raise Violation("commit in own term", f"{member} committed {records[-1]} in {term}")
         for record in records:
             if record.position <= self.commit:
                 self.applied(member, record)

@@ -1,18 +1,18 @@
-"""Imports another version of some of the project's modules, under another package name."""
+"""Imports a private copy of some of the project's modules, such as those of an earlier release."""
 
 from __future__ import annotations
 
-import importlib.abc
-import importlib.util
+import builtins
+import functools
 import io
-import re
+import itertools
 import subprocess
 import sys
 import tarfile
 from collections.abc import Mapping
-from importlib.machinery import ModuleSpec
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
+from typing import Any
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -33,33 +33,50 @@ def sources_at(commit: str, *paths: str) -> dict[str, str]:
         }
 
 
-def install(package: str, sources: Mapping[str, str]) -> None:
-    """Make files of ``coordinator`` importable from another package.
+def sources_today(folder: str) -> dict[str, str]:
+    """Return the Python files of a folder of the working tree, by path."""
+    return {f"{folder}/{each.name}": each.read_text() for each in (ROOT / folder).glob("*.py")}
 
-    Their imports of each other are redirected to it. Their other imports get today's modules.
+
+def load(sources: Mapping[str, str], *modules: str) -> list[ModuleType]:
+    """Import some modules from a private copy of the given files.
+
+    The files' imports of each other stay within the copy. Their other imports get today's modules.
     """
-    sys.meta_path.insert(0, _Finder(package, sources))
+    package = _Package(sources)
+    return [package.module(name) for name in modules]
 
 
-class _Finder(importlib.abc.MetaPathFinder, importlib.abc.Loader):
-    def __init__(self, package: str, sources: Mapping[str, str]) -> None:
-        self._package = package
+@functools.cache
+def _compile(text: str, path: str) -> CodeType:
+    return compile(text, f"<copy of {path}>", "exec", dont_inherit=True)
+
+
+class _Package:
+    _numbers = itertools.count(1)
+
+    def __init__(self, sources: Mapping[str, str]) -> None:
+        self._prefix = f"copy{next(self._numbers)}_"
         self._files = {
-            path.removesuffix(".py").removesuffix("/__init__").replace("/", "."): (path, text)
+            path.removesuffix(".py").removesuffix("/__init__").replace("/", "."): (text, path)
             for path, text in sources.items()
         }
 
-    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
-        if name.partition(".")[0] != self._package:
-            return None
-        return importlib.util.spec_from_loader(name, self, is_package=True)
+    def module(self, name: str) -> ModuleType:
+        alias = self._prefix + name
+        if alias not in sys.modules:
+            module = sys.modules[alias] = ModuleType(alias)
+            vars(module)["__builtins__"] = vars(builtins) | {"__import__": self._import}
+            exec(_compile(*self._files[name]), vars(module))
+        return sys.modules[alias]
 
-    def exec_module(self, module: ModuleType) -> None:
-        name = module.__name__.replace(self._package, "coordinator", 1)
-        path, text = self._files.get(name, ("", ""))
-        text = re.sub(r"(?<=from )coordinator[\w.]*(?= import)", self._redirect, text)
-        exec(compile(text, f"<{self._package}>/{path}", "exec", dont_inherit=True), vars(module))
-
-    def _redirect(self, match: re.Match[str]) -> str:
-        name = match[0]
-        return name.replace("coordinator", self._package, 1) if name in self._files else name
+    def _import(
+        self, name: str, scope: Any = None, local: Any = None, names: Any = (), level: int = 0
+    ) -> ModuleType:
+        if name not in self._files:
+            return __import__(name, scope, local, names, level)
+        module = self.module(name)
+        for each in names:
+            if f"{name}.{each}" in self._files:
+                setattr(module, each, self.module(f"{name}.{each}"))
+        return module

@@ -274,9 +274,8 @@ class Member:
             raise Violation("commit index", f"{self.id} went from {before} to {status} with {log}")
         if status.commit > max(before.commit, log.base):
             records = log.records[max(before.commit - log.base, 0) : status.commit - log.base]
-            self._note("committed", self.id, status.term, records, (before.voters, voters))
-            if status.is_leader and before.is_leader and records[-1].term != status.term:
-                raise Violation("commit in own term", f"{status} committed {records[-1]}")
+            configurations = (before.voters, voters)
+            self._note("committed", self.id, status.term, status.is_leader, records, configurations)
         self.status = status
 
     def _take_batch(self, batch: tuple[Record, ...]) -> None:
@@ -304,7 +303,10 @@ class Member:
                 self._note("acted_as_leader", self.id, term)
         elif kind is MessageType.MSG_VOTE:
             self._require_durable_vote(term, self.id)
-            if self.disk.term == term and not self.disk.log.holds(message.index, message.log_term):
+            # The described entry may have been replaced since, if another member has won the term.
+            described = (message.index, message.log_term)
+            is_unsynced = self.log.holds(*described) and not self.disk.log.holds(*described)
+            if self.disk.term == term and is_unsynced:
                 raise Violation("durable vote", f"{self.id} sent {message} with {self.disk}")
         elif kind is MessageType.MSG_VOTE_RESP and not message.reject:
             self._require_durable_vote(term, message.to)

@@ -19,6 +19,8 @@ ACTIONS = {
     "read": 4.0,
     "change": 3.0,
     "election": 1.0,
+    "takeover": 1.5,
+    "burst": 1.5,
     "restart": 0.7,
     "trim": 1.5,
     "save": 0.5,
@@ -190,6 +192,24 @@ class RandomRun:
                 self._run(Event(each, "suspect_leader"))
         for _ in range(self._draw.choice((1, 2, 2))):
             self._run(Event(self._anyone(), "campaign"))
+
+    def _takeover(self) -> None:
+        """Elect a member at once, so that short runs have many terms and logs that diverge."""
+        draw, group = self._draw, self.group
+        voters = self._a_leader().state.voters or tuple(self._ids)
+        candidate, *others = draw.sample(voters, len(voters) // 2 + 1)
+        group.elect(candidate, *others, applies=draw.random() < 0.7)
+        if draw.random() < 0.5:
+            group.propose(candidate, draw.choice((1, 3)))
+        if draw.random() < 0.5:
+            self._late += group.take(lambda each: each.sender == candidate)
+
+    def _burst(self) -> None:
+        """Let a leader and some others run until they are idle, while the rest stand still."""
+        leader = self._a_leader().id
+        others = [each for each in self._ids if self._draw.random() < 0.6]
+        self.group.do(leader, "tick")
+        self.group.settle(leader, *others, applies=self._draw.random() < 0.7)
 
     def _restart(self) -> None:
         member = self._draw.choice((self._anyone(), self._anyone(), self._a_leader().id))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.raft.checker.group import Group
 from tests.raft.checker.model import Violation, is_majority
+from tests.raft.checker.released import ExactReleasedCore
 
 TIMEOUTS_MAX = 30
 """The election timeouts within which the group must recover."""
@@ -13,7 +14,7 @@ def recover(group: Group) -> bool:
     """Require that every member applies a new command, and has a new read answered.
 
     Returns:
-        False if the protocol itself lets nobody win an election; see `is_electable`.
+        False for a deadlock of two voters that the specification lists.
 
     Raises:
         Violation: The group has not recovered, although it could.
@@ -30,7 +31,7 @@ def recover(group: Group) -> bool:
                 group.do(each, "bar", True)
         if group.leader() and _serves(group, reads):
             return True
-    if not is_electable(group):
+    if _is_known_deadlock(group):
         return False
     statuses = {each: member.status for each, member in group.members.items()}
     raise Violation("progress", f"the group has not recovered: {statuses}")
@@ -51,12 +52,24 @@ def _serves(group: Group, reads: dict[int, bytes]) -> bool:
     return history.answered.issuperset(reads[each] for each in members)
 
 
-def is_electable(group: Group) -> bool:
-    """Return whether some member votes in its own configuration, and would win there.
+def _is_known_deadlock(group: Group) -> bool:
+    """Return whether one of two voters has the better log, but does not consider itself a voter."""
+    members = group.members
+    others = [
+        members[voter]
+        for each in members.values()
+        if len(each.state.voters) == 2
+        for voter in each.state.voters
+        if voter not in members[voter].state.voters
+    ]
+    # Today's cores tell each other of a promotion (S30), but not of a removal.
+    has_released = any(isinstance(each.core, ExactReleasedCore) for each in members.values())
+    is_known = any(has_released or each.id in each.state.removed for each in others)
+    return is_known and not _is_electable(group)
 
-    A change takes effect only when it is applied. With two voters, the one with the better log may
-    therefore not know that it was promoted, or the other may not know that this one was removed.
-    """
+
+def _is_electable(group: Group) -> bool:
+    """Return whether some member votes in its own configuration, and would win there."""
     members = group.members
     for each, member in members.items():
         voters = member.state.voters

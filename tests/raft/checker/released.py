@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import importlib
 import random
 from collections.abc import Callable
 from types import SimpleNamespace
@@ -15,17 +14,14 @@ from tests.raft.checker.adapter import TICK_MS, Limits, Output, Status, Write
 from tests.raft.checker.model import Change, Disk, Record, State
 from tests.releases.released import FORMATS
 
-_PACKAGE = "coordinator_0_8"
 FAILED_SNAPSHOTS_MAX = 8
 
 
 @functools.cache
 def _release() -> SimpleNamespace:
     paths = ("coordinator/raft", "coordinator/wire/raft.py", "coordinator/engines/raft/failover.py")
-    loading.install(_PACKAGE, loading.sources_at(FORMATS[8], *paths))
-    core = importlib.import_module(f"{_PACKAGE}.raft")
-    wire = importlib.import_module(f"{_PACKAGE}.wire.raft")
-    failover = importlib.import_module(f"{_PACKAGE}.engines.raft.failover")
+    modules = (path.removesuffix(".py").replace("/", ".") for path in paths)
+    core, wire, failover = loading.load(loading.sources_at(FORMATS[8], *paths), *modules)
 
     class Storage(core.MemoryStorage):  # type: ignore[name-defined,misc]
         """As in the engine, the snapshot is always the applied state."""
@@ -275,7 +271,10 @@ class ExactReleasedCore:
             self._raw.step(message)
 
     def trim(self, index: int) -> None:
-        self._storage.compact(index)
+        # This core reads the entries of a half-applied batch again when it campaigns.
+        index = min(index, self._raw.applied)
+        if index >= self._storage.first_index():
+            self._storage.compact(index)
 
 
 class ReleasedCore(ExactReleasedCore):
@@ -286,6 +285,14 @@ class ReleasedCore(ExactReleasedCore):
         commit = max([disk.commit, *disk.log.changes_after(0)[:-1]])
         super().__init__(member, disk._replace(commit=commit), limits, draw)
         self._failed_snapshots = 0
+
+    def turn(self) -> Output:
+        # S20: its state machine is slow while the term is being stored.
+        output = super().turn()
+        if self._unsynced is None:
+            return output
+        self._output.batches.extend(output.batches)
+        return output._replace(batches=[])
 
     def snapshot_sent(self, member: int, is_delivered: bool) -> None:
         # It would repeat a snapshot forever if the follower refuses it as unnecessary.

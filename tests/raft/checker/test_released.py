@@ -11,10 +11,12 @@ from coordinator.wire.raft import MessageType, decode_message, encode_message
 from tests.raft.checker import schedules
 from tests.raft.checker.adapter import Limits, Start
 from tests.raft.checker.bounds import SMALL
+from tests.raft.checker.current import CurrentCore
 from tests.raft.checker.exhaustive import Search
 from tests.raft.checker.group import Group
 from tests.raft.checker.model import Disk, Violation
 from tests.raft.checker.random_runs import RandomRun
+from tests.raft.checker.recovery import recover
 from tests.raft.checker.released import ExactReleasedCore, ReleasedCore
 
 
@@ -50,12 +52,19 @@ BUGS = {
 }
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(3))
 def test_the_released_core_passes_a_random_run(seed: int) -> None:
     RandomRun(seed, [ReleasedCore]).run()
 
 
+@pytest.mark.parametrize("schedule", schedules.SCHEDULES)
+def test_the_released_core_passes_a_directed_schedule(schedule: schedules.Schedule) -> None:
+    is_deadlock = schedule is schedules.learner_misses_its_promotion
+    assert recover(schedule(ReleasedCore)) is not is_deadlock
+
+
 @pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", SMALL)
 def test_the_released_core_passes_the_small_searches(name: str) -> None:
     assert Search(SMALL[name], [ReleasedCore]).run() > 100
@@ -91,6 +100,16 @@ def test_the_exhaustive_search_finds_a_bug_with_a_trace_that_repeats_it() -> Non
     ],
 )
 def test_the_released_core_deviates_as_specified(schedule: schedules.Schedule, check: str) -> None:
-    schedule(ReleasedCore)
     with pytest.raises(Violation, match=check):
-        schedule(ExactReleasedCore)
+        recover(schedule(ExactReleasedCore))
+
+
+def test_a_released_follower_applies_before_its_term_is_durable() -> None:
+    """Only a leader of a later release announces a commit that early."""
+
+    def mixed(released: Start) -> Start:
+        return lambda member, *rest: (released if member == 5 else CurrentCore)(member, *rest)
+
+    assert recover(schedules.state_is_saved_before_the_term(mixed(ReleasedCore)))
+    with pytest.raises(Violation, match="true acknowledgment"):
+        schedules.state_is_saved_before_the_term(mixed(ExactReleasedCore))

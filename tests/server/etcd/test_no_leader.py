@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from websockets.asyncio.client import connect
 
-from tests.replica.raw import raw_of
+from tests.replica.cores import forget_leader
 from tests.server.etcd.client import Refused, connected
 from tests.support.cluster import together
 from tests.support.waiting import until
@@ -74,7 +74,7 @@ async def test_hasleader_calls_are_accepted_during_a_failover(tmp_path: Path) ->
         name = cluster.follower()
         member = cluster.members[name]
         cluster.cut_off(name)  # The election cannot end until the network heals.
-        raw_of(member.node.replica).forget_leader()
+        forget_leader(member.node.replica)
         await until(lambda: not member.node.replica.standing.lead)
         async with connected(member.port) as grpc, connected(leader.port) as writer:
             stream = grpc.stream("/etcdserverpb.Watch/Watch", NEEDS)

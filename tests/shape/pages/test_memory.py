@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from coordinator.engines.raft import boot
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.node import persistence
+from coordinator.raft import leader
 from coordinator.state.keyspace import history
 from coordinator.state.machine import requests
 from coordinator.storage import engine, state, write_behind
@@ -25,7 +25,7 @@ def test_the_page_lists_the_real_buffer_limits():
         persistence.LOG_BYTES_MAX,
         persistence.PINNED_BYTES_MAX,
         write_behind.PENDING_BYTES,
-        boot.UNCOMMITTED_BYTES_MAX,
+        leader.BACKLOG_BYTES_MAX,
         requests.TABLE_BYTES_MAX,
         history.TAIL_BYTES_MAX,
         state.REVISIONS_BYTES,

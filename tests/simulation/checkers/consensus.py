@@ -5,18 +5,32 @@ These are followed while the run goes on: what a log held is gone later.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from coordinator.engines.raft.order import RaftOrder
-from coordinator.raft import RawNode
-from coordinator.raft.errors import EntriesCompacted, RaftStorageError
+from coordinator.raft import Append, RaftCore
 from coordinator.replica.replica import Replica
 from coordinator.wire.raft import Entry, Message
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 
 Stored = tuple[int, int, bytes]
 """Term of the entry before, type and data."""
+
+
+@dataclass
+class StoredTerms:
+    """The terms of the entries on one member's disk, from `base_index` on."""
+
+    base_index: int
+    terms: list[int]
+
+    def write(self, entry: Entry) -> int | None:
+        """Replace the end of the log by an entry; return the term before it, or None for a gap."""
+        position = entry.index - self.base_index
+        if not 0 < position <= len(self.terms):
+            return None
+        self.terms[position:] = [entry.term]
+        return self.terms[position - 1]
 
 
 @dataclass
@@ -40,52 +54,52 @@ class Consensus:
     """By member, the last term in which it voted for another one, and for whom."""
     _counted: dict[int, tuple[int, int]] = field(default_factory=dict)
     """By leader, its term and how far it has committed."""
+    _disks: dict[int, StoredTerms] = field(default_factory=dict)
+    """By member. The core's own log can be several writes ahead of the disk."""
     _seen_in_term: list[tuple[int, int]] = field(default_factory=list)
     """(term of whoever applied it first, index); both rise."""
 
     def elected(self, replica: Replica) -> None:
         """Somebody leads: nobody else may in this term, and it lacks nothing committed before."""
-        raw = raw_of(replica)
-        self.note(f"{raw.id:x} leads in term {raw.term}")
+        core = core_of(replica)
+        self.note(f"{core.id:x} leads in term {core.term}")
         if replica.machine.differs_from:
-            self.violate(f"{raw.id:x} leads in term {raw.term}, though its state is wrong")
-        other = self.leaders.setdefault(raw.term, raw.id)
-        if other != raw.id:
-            self.violate(f"{raw.id:x} and {other:x} both lead in term {raw.term}")
-        self._counted[raw.id] = (raw.term, raw.committed)
+            self.violate(f"{core.id:x} leads in term {core.term}, though its state is wrong")
+        other = self.leaders.setdefault(core.term, core.id)
+        if other != core.id:
+            self.violate(f"{core.id:x} and {other:x} both lead in term {core.term}")
+        self._counted[core.id] = (core.term, core.committed)
         for term, index in reversed(self._seen_in_term):
             # Whoever applied it stood in a lower term: it was committed before this election.
-            if term < raw.term:
+            if term < core.term:
                 self._require(replica, index)
                 return
 
     def _require(self, replica: Replica, index: int) -> None:
-        raw = raw_of(replica)
+        core = core_of(replica)
         if index <= replica.machine.index:
             return  # Applied, and compared by the chain.
-        try:
-            term = raw.raft.log.term(index)
-        except EntriesCompacted:
-            return
-        except RaftStorageError:
-            term = 0
+        log = core._log
+        if index < log.base_index:
+            return  # A snapshot contains it.
+        term = log.term_at(index) if index <= log.last_index else 0
         if term != self.committed[index][0]:
             self.violate(
-                f"{raw.id:x} leads in term {raw.term} without entry {index} of term "
+                f"{core.id:x} leads in term {core.term} without entry {index} of term "
                 f"{self.committed[index][0]}, which had been committed (there: {term})"
             )
 
     def led(self, replica: Replica) -> None:
         """A leader may have committed something: by counting, only entries of its own term."""
-        raw = raw_of(replica)
-        term, index = self._counted.get(raw.id, (0, 0))
-        committed = raw.committed
-        if term == raw.term and committed > index:
-            self._counted[raw.id] = (term, committed)
-            found = raw.raft.log.term_or_zero(committed)
-            if found not in (0, term):
+        core = core_of(replica)
+        term, index = self._counted.get(core.id, (0, 0))
+        committed = core.committed
+        if term == core.term and committed > index:
+            self._counted[core.id] = (term, committed)
+            found = core._log.term_at(committed)
+            if found != term:
                 self.violate(
-                    f"{raw.id:x} committed entry {committed} of term {found} by counting, as "
+                    f"{core.id:x} committed entry {committed} of term {found} by counting, as "
                     f"leader of term {term}"
                 )
 
@@ -99,40 +113,44 @@ class Consensus:
         if known is None or known[0] < message.term:
             self.votes[message.from_] = (message.term, message.to)
 
-    def begun(self, raw: RawNode) -> None:
+    def begun(self, core: RaftCore) -> None:
         """A member has started: it knows whom it has voted for."""
-        term, candidate = self.votes.get(raw.id, (0, 0))
-        if raw.id in self.wiped:
+        log = core._log
+        terms = [log.term_at(index) for index in range(log.base_index, log.last_index + 1)]
+        self._disks[core.id] = StoredTerms(log.base_index, terms)
+        term, candidate = self.votes.get(core.id, (0, 0))
+        if core.id in self.wiped:
             return  # It does not, and must not get to vote.
-        if raw.term < term or (raw.term == term and raw.raft.vote != candidate):
+        if core.term < term or (core.term == term and core.vote != candidate):
             self.violate(
-                f"{raw.id:x} started in term {raw.term} with vote {raw.raft.vote:x}, but had "
+                f"{core.id:x} started in term {core.term} with vote {core.vote:x}, but had "
                 f"voted for {candidate:x} in term {term}"
             )
 
-    def stored(self, order: RaftOrder, entries: Sequence[Entry]) -> None:
+    def stored(self, replica: Replica, append: Append) -> None:
         """A member has made entries durable: logs that agree on one agree on all before it."""
-        log, member = order.log, order.standing.id
-        before = -1
-        for entry in entries:
-            if before < 0 and entry.index > log.first_index() - 1:
-                before = log.term(entry.index - 1)
-            if before < 0:
-                continue
+        member = replica.standing.id
+        if append.snapshot is not None:
+            metadata = append.snapshot.metadata
+            self._disks[member] = StoredTerms(metadata.index, [metadata.term])
+        for entry in append.entries:
+            before = self._disks[member].write(entry)
+            if before is None:
+                self.violate(f"{member:x} stored entry {entry.index} without the one before it")
+                return
             stored = (before, int(entry.type), entry.data)
             known = self.entries.setdefault((entry.index, entry.term), stored)
             if known != stored:
                 self.violate(f"{member:x} stored another entry {entry.index} of term {entry.term}")
             committed = self.committed.get(entry.index)
             if committed is not None and committed[0] > entry.term:
-                self._overwritten(order, entry, committed[0])
-            before = entry.term
+                self._overwritten(replica, entry, committed[0])
 
-    def _overwritten(self, order: RaftOrder, entry: Entry, term: int) -> None:
+    def _overwritten(self, replica: Replica, entry: Entry, term: int) -> None:
         """Storing an older entry where a newer one is committed is fine for a member that lags."""
-        if order.log.machine.index >= entry.index:
+        if replica.machine.index >= entry.index:
             self.violate(
-                f"{order.standing.id:x} truncated entry {entry.index} of term {term}, which it "
+                f"{replica.standing.id:x} truncated entry {entry.index} of term {term}, which it "
                 f"had applied, for one of term {entry.term}"
             )
 

@@ -36,26 +36,38 @@ async def inject(cluster: LivenessCluster, minority: list[Host]) -> None:
                 host.pause(seconds)
             case "stalled disk":
                 host.disk.stalled_until = cluster.loop.now + seconds
-            case "kill":
+            case "kill" | "slow election":
                 host.kill()
     await asyncio.sleep(seconds)
     cluster.heal()
     for host in minority:
         if host.life is None:
             host.boot()
+    if scenario.fault == "slow election":
+        await _speed_up_disks(cluster)
+
+
+def slow_down_disks(cluster: LivenessCluster) -> None:
+    """Let every sync of every member take several election timeouts."""
+    for host in cluster.hosts:
+        host.disk.congestion = SLOW_SYNC_SECONDS
+
+
+async def _speed_up_disks(cluster: LivenessCluster) -> None:
+    for host in cluster.hosts:
+        host.disk.congestion = 0
+    await asyncio.sleep(SLOW_SYNC_SECONDS)  # The last slow syncs are still running.
 
 
 async def _congest(cluster: LivenessCluster, seconds: float) -> None:
+    slow_down_disks(cluster)
     for host in cluster.hosts:
         assert host.node is not None
-        host.disk.congestion = SLOW_SYNC_SECONDS
         host.node.serving.on_lost.append(
             lambda: cluster.complain("a member that is as slow as the others released its clients")
         )
     await asyncio.sleep(seconds)
-    for host in cluster.hosts:
-        host.disk.congestion = 0
-    await asyncio.sleep(SLOW_SYNC_SECONDS)  # The last slow syncs are still running.
+    await _speed_up_disks(cluster)
 
 
 async def _flap(cluster: LivenessCluster, minority: list[Host], end: float) -> None:

@@ -15,10 +15,10 @@ from coordinator.storage.upkeep import SpaceReclaimer
 from tests.simulation.clock import VirtualLoop, end_loop
 from tests.simulation.cluster import Host
 from tests.simulation.liveness.clusters import LivenessCluster
-from tests.simulation.liveness.faults import inject
+from tests.simulation.liveness.faults import inject, slow_down_disks
 from tests.simulation.liveness.load import Load
 from tests.simulation.liveness.passive import PassiveClient
-from tests.simulation.liveness.scenario import Scenario
+from tests.simulation.liveness.scenario import SLOW_SYNC_SECONDS, Scenario
 from tests.simulation.liveness.shared import SharedCluster
 from tests.simulation.record import Record, listening
 from tests.simulation.run import Result, play_until_broken
@@ -83,9 +83,14 @@ class LivenessRun:
         baseline = await self._measure()
         if not all(cluster.counts[kind] for kind in ("reads", "writes", "renewals")):
             cluster.complain("the clients have not started")
+        if scenario.fault == "slow election":
+            slow_down_disks(cluster)
+            # The leader dies at any moment of the others' syncs.
+            await self._watch(cluster.rng.uniform(0, 2 * SLOW_SYNC_SECONDS))
         cluster.note(f"{scenario.fault} of {[host.name for host in minority]}")
         cluster.counts[scenario.fault] += 1
-        if scenario.fault in ("pause", "kill"):  # The SDK itself detects a silent member.
+        if scenario.fault in ("pause", "kill", "slow election"):
+            # The SDK itself detects a silent member.
             for client in self._passive:
                 client.move()
         fault = asyncio.ensure_future(inject(cluster, minority))

@@ -16,7 +16,9 @@ FAULTS = (
     "kill",
 )
 SLOW_SYNC_SECONDS = 3
-"""The longest sync during "slow disks", the only fault that affects every member."""
+"""The longest sync during "slow disks" and "slow election", which affect every member."""
+SLOW_ELECTION_SECONDS_MIN = 40
+"""The disks stay slow for longer than the failover may take."""
 FAULT_SECONDS = {3: 15, 10: 15, 40: 40, 70: 20, 200: 6, 600: 4}
 """How long a fault lasts, and how often each duration is drawn."""
 
@@ -58,13 +60,21 @@ class Scenario:
         )
         if rng.random() < 0.1:
             return replace(scenario, fault="slow disks", hits_leader=False, has_slow_link=False)
+        if rng.random() < 0.1:
+            seconds = max(scenario.seconds, SLOW_ELECTION_SECONDS_MIN)
+            return replace(scenario, fault="slow election", seconds=seconds, hits_leader=True)
         return scenario
+
+    @property
+    def step(self) -> float:
+        """One round trip plus the longest sync."""
+        congestion = SLOW_SYNC_SECONDS if self.fault in ("slow disks", "slow election") else 0
+        return self.round_trip + self.sync + congestion
 
     @property
     def request_bound(self) -> float:
         """The longest time that a request may take under a healthy leader."""
-        congestion = SLOW_SYNC_SECONDS if self.fault == "slow disks" else 0
-        return 0.5 + 4 * (self.round_trip + self.sync + congestion)
+        return 0.5 + 4 * self.step
 
     @property
     def notice_bound(self) -> float:
@@ -75,4 +85,4 @@ class Scenario:
     @property
     def failover_bound(self) -> float:
         """The longest time from the start of a fault until the majority has such a leader."""
-        return 4.5 + 4 * (self.round_trip + self.sync)
+        return 4.5 + 4 * self.step

@@ -1,103 +1,94 @@
-"""Mistakes in the consensus: the classic ones."""
+"""Mutations of the Raft core. Each breaks a rule of docs/contributing/peer-protocol.md."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from coordinator.raft.core import Raft
-from coordinator.raft.log import RaftLog
-from coordinator.raft.tracker import ProgressTracker
-from coordinator.replica.replica import Replica
+from coordinator.raft import Log, Output, RaftCore
+from coordinator.raft.follower import Follower
+from coordinator.raft.leader import Leader
 from coordinator.wire.raft import Entry, Message, MessageType
 
 
-def commit_old_terms_by_counting(maybe_commit: Any) -> Any:
-    """An entry of an earlier term is committed because a quorum has it (figure 3.7)."""
+def commit_old_terms_by_counting(advance_commit: Any) -> Any:
+    """A leader treats the entries that it has inherited as its own (S12)."""
 
-    def mutant(self: RaftLog, index: int, term: int) -> bool:
-        if index <= self.committed:
-            return False
-        self.commit_to(index)
-        return True
-
-    return mutant
-
-
-def truncate_with_every_append(maybe_append: Any) -> Any:
-    """What a leader sends replaces all that follows, even if it comes late or twice."""
-
-    def mutant(
-        self: RaftLog, prev_index: int, prev_term: int, entries: list[Entry], committed: int
-    ) -> int | None:
-        if not self.match_term(prev_index, prev_term):
-            return None
-        last_new = prev_index + len(entries)
-        if entries and prev_index >= self.committed:
-            self.append(entries)
-        if committed > self.committed:
-            self.commit_to(min(committed, last_new))
-        return last_new
+    def mutant(self: Leader) -> None:
+        first_index, self._first_index = self._first_index, 0
+        advance_commit(self)
+        self._first_index = first_index
 
     return mutant
 
 
-def truncate_below_commit(handle_append: Any) -> Any:
-    """Entries that come late replace what follows them, though it is committed."""
+def truncate_with_every_append(merge: Any) -> Any:
+    """A follower drops its uncommitted entries from the first one that it receives again (S8)."""
 
-    def mutant(raft: Raft, message: Message) -> None:
-        log, index = raft.log, message.index
-        if (
-            index >= log.committed
-            or not message.entries
-            or not log.match_term(index, message.log_term)
-        ):
-            handle_append(raft, message)
-            return
-        log.committed = index
-        last = log.append(message.entries)
-        raft.send(Message(MessageType.MSG_APP_RESP, message.from_, index=last))
+    def mutant(self: Log, entries: list[Entry]) -> None:
+        if entries[0].index <= self.last_index:
+            self._truncate(entries[0].index - 1)
+        merge(self, entries)
 
     return mutant
 
 
-def commit_what_was_not_compared(broadcast_heartbeat: Any) -> Any:
-    """Heartbeats carry the leader's commit index also to those who may not have as much."""
+def truncate_below_commit(accept_entries: Any) -> Any:
+    """A delayed append sets a follower's log and commit index back to its own position (S8)."""
 
-    def mutant(raft: Raft) -> None:
-        before = {member: its.match for member, its in raft.tracker.progress.items()}
-        for its in raft.tracker.progress.values():
-            its.match = max(its.match, raft.log.committed)
-        broadcast_heartbeat(raft)
-        for member, its in raft.tracker.progress.items():
-            its.match = before[member]
-
-    return mutant
-
-
-def vote_for_any_log(is_up_to_date: Any) -> Any:
-    """A vote is given without a look at the candidate's log."""
-    return lambda self, index, term: True
-
-
-def commit_without_a_quorum(committed: Any) -> Any:
-    """One member less than a quorum is enough to commit."""
-
-    def mutant(self: ProgressTracker) -> int:
-        found = sorted(self.progress[voter].match for voter in self.config.voters)
-        return found[min(len(found) // 2 + 1, len(found) - 1)]
+    def mutant(self: Follower, message: Message) -> bool:
+        log = self._log
+        if message.entries and log.base_index <= message.index < log.committed:
+            log.committed = message.index
+            log._truncate(message.index)
+        return accept_entries(self, message)
 
     return mutant
 
 
-def promise_before_the_sync(turn: Any) -> Any:
-    """Votes and acknowledgements leave before what they promise is durable."""
+def commit_what_was_not_compared(collect_heartbeats: Any) -> Any:
+    """A heartbeat announces the leader's commit index, whatever its receiver has stored (S10)."""
 
-    def mutant(self: Replica, *, hold: bool = False) -> Any:
-        effects = turn(self, hold=hold)
-        for append in effects.appends:
-            early = [message for message in append.responses if message.to != self.standing.id]
-            append.responses = [each for each in append.responses if each.to == self.standing.id]
-            effects.messages += early
-        return effects
+    def mutant(self: Leader, messages: list[Message]) -> None:
+        heartbeats: list[Message] = []
+        collect_heartbeats(self, heartbeats)
+        for heartbeat in heartbeats:
+            heartbeat.commit = self._log.committed
+        messages += heartbeats
+
+    return mutant
+
+
+def vote_for_any_log(is_as_current: Any) -> Any:
+    """A member supports a candidate whose log is behind its own (S2)."""
+    return lambda self, request: True
+
+
+def commit_without_a_quorum(advance_commit: Any) -> Any:
+    """A leader commits with one acknowledgment too few (S11)."""
+
+    def mutant(self: Leader) -> None:
+        voters = self._other_voters
+        # Without the two slowest voters, a majority is one member smaller.
+        self._other_voters = sorted(voters, key=lambda voter: voter.match)[2:]
+        advance_commit(self)
+        self._other_voters = voters
+
+    return mutant
+
+
+def promise_before_the_sync(take_output: Any) -> Any:
+    """A member sends its vote and acknowledges entries without waiting for its disk (S15, S17)."""
+
+    def mutant(self: RaftCore) -> Output:
+        output = take_output(self)
+        output.messages += [each for each in self._held if each.type is MessageType.MSG_VOTE_RESP]
+        self._held = [each for each in self._held if each.type is not MessageType.MSG_VOTE_RESP]
+        follower = self._follower
+        if follower is not None and follower._matched > follower._acknowledged:
+            index = follower._acknowledged = follower._matched
+            output.messages.append(
+                Message(MessageType.MSG_APP_RESP, follower.leader, self.id, self.term, index=index)
+            )
+        return output
 
     return mutant

@@ -9,8 +9,10 @@ from coordinator.engines.raft.order import READ_RETRY_MS, RaftOrder
 from coordinator.engines.shared.core.progress import EndQuery
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.faults.stall import Progress, StallDetector
+from coordinator.raft import RaftCore
 from coordinator.state.machine import membership
 from coordinator.wire.peer import ChainAt
+from coordinator.wire.raft import Message
 
 
 def answer_replies(take: Any) -> Any:
@@ -57,6 +59,22 @@ def resign_when_slow(tick: Any) -> Any:
         self.should_resign = self.log_write.ms > self._limit_ms
 
     return mutant
+
+
+def answer_polls_while_voting(answer_poll: Any) -> Any:
+    """A member supports the next election while it still stores its vote for the current one."""
+
+    def mutant(self: RaftCore, request: Message) -> None:
+        is_durable, self.is_term_durable = self.is_term_durable, True
+        answer_poll(self, request)
+        self.is_term_durable = is_durable
+
+    return mutant
+
+
+def time_out_while_voting(wait_for_disk: Any) -> Any:
+    """The election timeout allows for no disk, however long this member's own vote has taken."""
+    return lambda self: None
 
 
 def take_over_only_when_idle(lag_ms: Any) -> Any:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from coordinator.node.clients.watch_catchup import WatchCatchup
+from coordinator.raft import RaftCore
+from coordinator.raft.leader import Leader
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.watch import WatchHub
-from tests.replica.raw import order_of
 
 
 def skip_events(publish: Any) -> Any:
@@ -47,19 +48,31 @@ def drop_questions(catch_up: Any) -> Any:
     return mutant
 
 
-def read_before_the_first_commit(turn: Any) -> Any:
-    """A new leader takes its commit index for the newest one before it has committed anything.
+def read_before_the_first_commit(tick: Any) -> Any:
+    """A sole voter answers reads with a commit index that its restart may have set back (S26).
 
-    Once in a turn: renewals ask again and again until an entry of the term is applied.
+    It does so on a tick. Renewals ask again until the term has a commit, so answering them at once
+    would never end the turn.
     """
 
-    def mutant(self: Replica, *, hold: bool = False) -> Any:
-        order = order_of(self)
-        if self._reads or self._asked_reads:
-            known, order._knows_commit_of = order._knows_commit_of, order.raw.term
-            self._ask_read_index()
-            order._knows_commit_of = known
-        return turn(self, hold=hold)
+    def mutant(self: RaftCore) -> None:
+        tick(self)
+        if self._leader is not None and len(self.configuration.voters) == 1:
+            reads = self._leader._reads.take_confirmed(0)
+            self._reads += [(read.context, self.committed) for read in reads]
+
+    return mutant
+
+
+def trust_any_follower(read: Any) -> Any:
+    """A follower's request confirms the leader, even if the two are not a majority (S29)."""
+
+    def mutant(self: Leader, member: int, context: bytes) -> None:
+        if member == self._member:
+            read(self, member, context)
+        else:
+            read_index = max(self._log.committed, self._first_index)
+            self._reads.add(member, context, read_index, is_confirmed=True)
 
     return mutant
 

@@ -12,7 +12,7 @@ from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, LeaseRevoke, Put, Txn
 from coordinator_sdk.protocol.locks import LockAcquire
-from tests.replica.raw import order_of
+from tests.replica.cores import log_of
 from tests.support.formats import new_machine
 from tests.support.stepped import MEMBER, SteppedMember, state_of
 
@@ -39,8 +39,8 @@ def written(format: int = FORMAT) -> tuple[SteppedMember, list[Entry]]:
     for body in BODIES:
         member.propose(body)
         member.settle()
-    log = order_of(member.replica).log
-    return member, log.entries(log.first_index(), log.last_index() + 1, 1 << 60)
+    log = log_of(member.replica)
+    return member, log.entries_after(log.base_index)
 
 
 def unstarted() -> Machine:

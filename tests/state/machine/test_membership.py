@@ -5,7 +5,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from coordinator.raft import RawNode
 from coordinator.state.machine import membership
 from coordinator.state.machine.members import Member as Row
 from coordinator.wire import etcd_texts as texts
@@ -20,7 +19,7 @@ from coordinator_sdk.protocol.cluster import (
     MemberUpdate,
 )
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.raw import raw_of
+from tests.replica.cores import core_of
 from tests.support.stepped import MEMBER, SteppedMember, state_of
 
 CLIENT = 11
@@ -160,8 +159,7 @@ def test_a_replay_leads_to_the_same_members(member: SteppedMember):
     rows = dict(member.machine.members)
     for saves in (False, True):
         member.restart(saves=saves)
-        raw: RawNode = raw_of(member.replica)
-        assert raw.raft.tracker.config.conf_state() == member.machine.conf_state
+        assert core_of(member.replica).configuration == member.machine.conf_state
         assert member.machine.conf_state == ConfState(voters=(MEMBER,), learners=(9,))
         assert member.machine.members == rows
 

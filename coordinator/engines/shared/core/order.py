@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 
     from coordinator.engines.shared.core.ports import LogError
     from coordinator.engines.shared.core.validation import BatchVerdict
-    from coordinator.replica.effects import Append
+    from coordinator.raft import Append
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.applied import Applied
     from coordinator.state.machine.machine import Machine

@@ -19,6 +19,7 @@ WARM_UPS = 2
 SAMPLES_MIN = 9
 SAMPLES_MAX = 40
 OPERATIONS_MAX = WARM_UPS + SAMPLES_MAX
+INSTANCES = 10
 SETTLE_SECONDS = 0.3
 """etcd serves a new watch only every 100 ms until it has caught up; that is not measured."""
 
@@ -106,6 +107,21 @@ async def publish(connect: Connect, port: int, seconds: float) -> Figures:
         return await _sample(lambda _: messages.after(publisher.publish, topic, VALUE), seconds)
 
 
+async def discover(connect: Connect, port: int, seconds: float) -> Figures:
+    """One client reads the current instances of a service."""
+    service = uuid.uuid4().hex
+    async with connect(port) as client:
+        await asyncio.gather(*(client.register(service, number) for number in range(INSTANCES)))
+
+        async def read(number: int) -> float:
+            began = time.perf_counter()
+            assert len(await client.discover(service)) == INSTANCES
+            return time.perf_counter() - began
+
+        return await _sample(read, seconds)
+
+
 def workloads(connect: Connect) -> dict[str, Callable[[int, float], Awaitable[Figures]]]:
     """Return the workloads for one system's client, by name."""
-    return {one.__name__: partial(one, connect) for one in (lock, handover, register, publish)}
+    loops = (lock, handover, register, publish, discover)
+    return {one.__name__: partial(one, connect) for one in loops}

@@ -41,6 +41,9 @@ class ZonedClient(AsyncExitStack):
         instance = json.dumps({"address": "127.0.0.1", "port": 1024 + number})
         await self._client.put(f"{service}/{number}".encode(), instance.encode(), lease=self._lease)
 
+    async def discover(self, service: str) -> list[dict[str, object]]:
+        return [json.loads(kv.value) for kv in await self._client.get_prefix(service.encode())]
+
     async def publish(self, topic: str, payload: bytes) -> None:
         await self._client.put(topic.encode(), payload)
 

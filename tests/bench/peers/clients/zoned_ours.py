@@ -20,6 +20,7 @@ class ZonedClient(AsyncExitStack):
         super().__init__()
         self._client = Client(f"https://127.0.0.1:{port}", spread="none")
         self.lock = self._client.locks.lock
+        self.discover = self._client.services.discover
 
     async def __aenter__(self) -> ZonedClient:
         await self.enter_async_context(self._client)
