@@ -14,8 +14,10 @@ if TYPE_CHECKING:
 
 ATTEMPT_SECONDS_MAX: Final = 20.0
 """How long a connection that is established, but has no answer yet, stays open."""
-LOGIN_SECONDS_MAX: Final = 10.0
-"""The most that logins add to one timeout."""
+EXTENSION_SECONDS_MAX: Final = 10.0
+"""The most that logins and a busy event loop add to one timeout."""
+STEP_SECONDS: Final = 0.1
+"""The most that one iteration of the event loop takes from the caller's timeout."""
 
 
 class ConnectTimeouts:
@@ -32,11 +34,26 @@ class ConnectTimeouts:
         """Whether a member is verifying the client's password."""
         return self._logins > 0
 
+    async def wait(self, ready: asyncio.Future[None], seconds: float) -> None:
+        """Wait until the first connection is ready, or the caller's timeout has passed.
+
+        A handshake takes many iterations of the event loop. If the application keeps the loop busy,
+        the answers of a healthy member lie unread, and giving up would only waste its work. So the
+        time is counted in steps, each with the length that it should have had.
+        """
+        now = asyncio.get_running_loop().time
+        latest = now() + seconds + EXTENSION_SECONDS_MAX
+        while seconds > 0 and now() < latest and not ready.done():
+            step = min(seconds, STEP_SECONDS)
+            await asyncio.wait([ready], timeout=step)
+            if not self.is_logging_in:
+                seconds -= step
+
     @asynccontextmanager
     async def after(self, seconds: float) -> AsyncIterator[None]:
         """Like `asyncio.timeout`, but logins extend the time."""
         now = asyncio.get_running_loop().time()
-        latest = now + seconds + LOGIN_SECONDS_MAX
+        latest = now + seconds + EXTENSION_SECONDS_MAX
         async with asyncio.timeout_at(latest if self.is_logging_in else now + seconds) as timeout:
             self._deadlines[timeout] = now + seconds, latest
             try:

@@ -490,12 +490,12 @@ class ClusterConnection(LoopBound):
             return
         self._outage.is_awaited = True
         try:
-            async with self.connector.timeouts.after(self._connect_timeout):
-                await asyncio.shield(ready)
-        except TimeoutError:
-            raise self.connector.timeout_error() from self.conversation.last_error
+            await self.connector.timeouts.wait(ready, self._connect_timeout)
         finally:
             self._outage.is_awaited = False
+        if not ready.done():
+            raise self.connector.timeout_error() from self.conversation.last_error
+        ready.result()
 
     def begin(self) -> asyncio.Future[None]:
         loop = asyncio.get_running_loop()

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from coordinator_sdk import Client, ClusterMismatch, ConnectFailed
-from coordinator_sdk._connection.connect_timeouts import ATTEMPT_SECONDS_MAX
+from coordinator_sdk._connection.connect_timeouts import ATTEMPT_SECONDS_MAX, EXTENSION_SECONDS_MAX
 from coordinator_sdk._connection.endpoints import BALANCER_ATTEMPTS_MAX
 from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
 from tests.releases.released import ROOT, unpack
@@ -73,6 +73,40 @@ def test_a_member_that_makes_progress_causes_no_second_attempt() -> None:
         members[0].handshake_seconds = members[0].greeting_seconds = 1.5
         async with Client(*urls(members)):
             assert [member.handshakes for member in members] == [1, 0, 0]
+
+    play(scene)
+
+
+def keep_loop_busy(seconds: float) -> None:
+    """Let each further iteration of the virtual loop take some time."""
+    loop = asyncio.get_running_loop()
+    loop.now += seconds
+    loop.call_later(0, keep_loop_busy, seconds)
+
+
+def test_a_busy_event_loop_does_not_use_up_the_connect_timeout() -> None:
+    async def scene(members: list[Member]) -> None:
+        began = asyncio.get_running_loop().time()
+        keep_loop_busy(0.6)
+        async with Client(*urls(members), connect_timeout=3) as client:
+            assert client.connected
+            assert asyncio.get_running_loop().time() - began > 3
+
+    play(scene)
+
+
+@pytest.mark.parametrize(("lag", "expected"), [(0, 5), (0.6, 5 + EXTENSION_SECONDS_MAX)])
+def test_the_connect_timeout_ends_however_busy_the_loop_is(lag, expected) -> None:
+    async def scene(members: list[Member]) -> None:
+        for member in members:
+            member.is_frozen = True
+        began = asyncio.get_running_loop().time()
+        if lag:
+            keep_loop_busy(lag)
+        with pytest.raises(ConnectFailed):
+            await Client(*urls(members)).connect()
+        waited = asyncio.get_running_loop().time() - began
+        assert expected - 0.01 <= waited <= expected + 0.01 + 8 * lag
 
     play(scene)
 
