@@ -79,9 +79,11 @@ class Record:
         last_unjudged: The last revision before the members of the cluster knew of each other that
             all refuse circles.
         last_unaccounted: The last revision before the cluster accounted for every planned time.
+        last_split_hand_over: The last revision at which the locks of a set were handed over apart.
         latch_waits: Who has waited for latches.
         acknowledged: Messages that members of consumer groups have acknowledged, or tried to.
         forgotten_runs: The name and token of each job run that a client has asked to forget.
+        unanswered_probes: See `Ports.unanswered`.
         violations: Broken promises found while it ran.
         altered: Members whose state has been altered, and is not the right one again.
         consensus: What the members' logs and leaders have been.
@@ -96,9 +98,11 @@ class Record:
     circles: list[tuple[int, LockAcquire]] = field(default_factory=list)
     last_unjudged: int = 0
     last_unaccounted: int = 0
+    last_split_hand_over: int = 0
     latch_waits: list[LatchWait] = field(default_factory=list)
     acknowledged: set[tuple[str, str, int]] = field(default_factory=set)
     forgotten_runs: set[tuple[str, int]] = field(default_factory=set)
+    unanswered_probes: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     altered: dict[int, None] = field(default_factory=dict)
@@ -134,6 +138,8 @@ class Record:
             self.last_unjudged = max(self.last_unjudged, number)
         if replica.machine.format < features.SCHEDULE_ACCOUNTING:
             self.last_unaccounted = max(self.last_unaccounted, number)
+        if replica.machine.format < features.SET_HAND_OVERS:
+            self.last_split_hand_over = max(self.last_split_hand_over, number)
         if replica.standing.id not in replica.machine.removed:
             # With the removal of the last older member the others go over to the next format.
             self._compare_chain(replica.standing.id, entry.index, chain)

@@ -27,11 +27,13 @@ from coordinator.state.grants.grant_records import (
     is_shared_marker,
     order_of,
 )
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import Conflict, NotFound
 from coordinator_sdk.protocol.tickets import QUEUED, HandOverResult
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from coordinator.state.domain import DomainTxn
     from coordinator.state.grants.queue import GrantQueue
     from coordinator_sdk.protocol.kv import KeyValue
@@ -42,6 +44,14 @@ SUCCESSORS_SEEN_MAX = 1000
 
 NOT_LEFT = "it did not leave in time when asked to"
 """The reason in a replaced holder's ticket; the reason for the hand-over is appended."""
+
+
+def _handed_over_with(txn: DomainTxn, held: KeyValue) -> Sequence[str]:
+    """Return the other locks of a holder's set, which share one grace period.
+
+    With a timer for each, the first could let the holder stay, and the second then replace it.
+    """
+    return decode_sole_holder(held.value).also if txn.format >= features.SET_HAND_OVERS else ()
 
 
 class HandOver:
@@ -74,8 +84,9 @@ class HandOver:
         self._put_first(txn, namespace, name, successor)
         self._mark_holder(txn, held, request.reason or "hand-over")
         token = held.create_revision
-        timer = systemkey.pack(namespace, self._queue.domain, "leave", name, token)
-        txn.set_timer(timer, request.within_ms)
+        for other in _handed_over_with(txn, held):
+            txn.cancel_timer(self._timer_key(namespace, other, token))
+        txn.set_timer(self._timer_key(namespace, name, token), request.within_ms)
         waiter = decode_waiter(successor.value)
         return HandOverResult(txn.revision, token, waiter.owner, waiter.host)
 
@@ -87,13 +98,17 @@ class HandOver:
         else:
             self._queue.on_timer(txn, key)
 
+    def _timer_key(self, namespace: str, name: str, token: int) -> bytes:
+        return systemkey.pack(namespace, self._queue.domain, "leave", name, token)
+
     def _replace(self, txn: DomainTxn, namespace: str, name: str, token: int) -> None:
         """Grant the successor, if the holder with that token is still there."""
         held = txn.get(self._queue.holder_key(namespace, name))
         if held is None or held.create_revision != token:
             return
-        first = self._queue.first_waiter(txn, namespace, name)
-        if first is not None and self._queue.can_follow(txn, held, first):
+        names = name, *_handed_over_with(txn, held)
+        firsts = (self._queue.first_waiter(txn, namespace, each) for each in names)
+        if any(first is not None and self._queue.can_follow(txn, held, first) for first in firsts):
             reason = decode_sole_holder(held.value).asked_to_leave
             self._queue.revoke_grant(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
         else:

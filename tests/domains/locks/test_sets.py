@@ -235,6 +235,21 @@ def test_a_hand_over_skips_a_waiter_with_a_blocked_set(machine):
     assert (state(machine, 1, "a").state, state(machine, 1, "a").reason) == ("granted", "")
 
 
+@pytest.mark.parametrize(("leaves", "stays"), ["ab", "ba"])
+def test_the_hand_overs_of_a_set_share_one_grace_period(machine, leaves, stays):
+    """The holder is not told that it may stay while one of its successors still waits."""
+    sessions = {"a": 2, "b": 3}
+    take(machine, 1, "ab")
+    for name, session in sessions.items():
+        take(machine, session, name)
+        machine.apply(LockHandOver(NS, name, "", 500, "deploy"))
+    machine.apply(LockCancel(NS, leaves, f"t{sessions[leaves]}"))
+    (timer,) = (key for key in machine.timers if systemkey.unpack(key)[2] == "leave")
+    machine.run_timer(timer)
+    assert state(machine, 1, stays).reason.endswith("deploy")
+    assert state(machine, sessions[stays], stays).state == "granted"
+
+
 def test_a_deadlock_through_queue_order_is_detected(machine):
     """A holder of one lock that queues for another behind a waiter for both is rejected."""
     token = take(machine, 1, "b").token
