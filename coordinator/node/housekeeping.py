@@ -1,14 +1,14 @@
 """Housekeeping of the leader: proposes compactions, and the quota when its setting changed.
 
-The decisions are pure functions of the state and the time; the node asks on every tick.
+The decisions depend only on the state and the time; the node asks on every tick.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from coordinator.state.keyspace.ages import RevisionAges
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.protocol.kv import Compact
 
@@ -32,64 +32,6 @@ class HistoryRetention:
     history_bytes: int = 512 << 20
 
 
-STEADY_MS: Final = 600_000
-"""How long a forward jump of the cluster's clock must last before compaction by age trusts it."""
-SAMPLE_MS: Final = 1000
-
-
-class SteadyClock:
-    """Follows the cluster's clock, but accepts a forward jump only once it has lasted a while.
-
-    A wall clock that is briefly wrong would make all history look old, and compaction can't be
-    undone. Between entries, when the cluster's clock stands still, this one keeps running.
-
-    Args:
-        clock_ms: The last known value of the cluster's clock.
-    """
-
-    def __init__(self, clock_ms: int) -> None:
-        self._clock_ms = clock_ms
-        self._offset_ms = 0
-        """The offset of `_clock_ms` from the monotonic clock, when that value was first seen."""
-        self._offsets: deque[tuple[int, int]] = deque()
-        """Sliding-window minimum of the cluster clock's offset from the monotonic clock, as (time,
-        offset) pairs in which both values increase."""
-        self._now_ms = 0
-
-    def sample(self, now_ms: int, clock_ms: int) -> None:
-        """Sample the offset between the two clocks; call it often.
-
-        Args:
-            now_ms: Monotonic time.
-            clock_ms: The cluster's clock.
-        """
-        offsets = self._offsets
-        if not offsets:
-            self._offset_ms = self._clock_ms - now_ms
-            offsets.append((now_ms, self._offset_ms))
-        elif now_ms < self._now_ms + SAMPLE_MS:
-            return
-        self._now_ms = now_ms
-        if clock_ms != self._clock_ms:
-            self._clock_ms, self._offset_ms = clock_ms, clock_ms - now_ms
-        while offsets and offsets[-1][1] >= self._offset_ms:
-            offsets.pop()
-        offsets.append((now_ms, self._offset_ms))
-        while len(offsets) > 1 and offsets[0][0] < now_ms - STEADY_MS:
-            offsets.popleft()
-
-    def time_ms(self, steady_ms: int) -> int:
-        """Return the cluster's time, ignoring recent forward jumps.
-
-        Args:
-            steady_ms: How long a jump must have lasted to be accepted.
-        """
-        if not self._offsets:
-            return self._clock_ms
-        since_ms = self._now_ms - steady_ms
-        return self._now_ms + next(offset for at_ms, offset in self._offsets if at_ms >= since_ms)
-
-
 class Housekeeping:
     """Decides periodically how far to compact the history."""
 
@@ -99,10 +41,15 @@ class Housekeeping:
 
     def __init__(self, machine: Machine, retention: HistoryRetention, quota_bytes: int) -> None:
         self._machine = machine
-        self._steady = SteadyClock(machine.clock_ms)
         self._retention = retention
         self._quota_bytes = quota_bytes
         self._last_ms: int | None = None
+        self._counted_ms: int | None = None
+        keyspace = machine.keyspace
+        if keyspace.ages.is_empty and keyspace.times:
+            # A state from before release 0.9 has only timestamps to tell the ages by.
+            present = machine.clock_ms, keyspace.revision
+            keyspace.ages = RevisionAges([*keyspace.times.samples(), present])
 
     @classmethod
     def of(cls, machine: Machine, config: Config) -> Housekeeping:
@@ -121,9 +68,12 @@ class Housekeeping:
             now_ms: Monotonic time.
             wall_ms: Unix time. Without it, history ages only up to the last entry.
             is_leader: Whether this member leads. Only the leader proposes, but every member must
-                call this to keep sampling the cluster's clock.
+                call this to keep counting the age of its history.
         """
-        self._steady.sample(now_ms, self._machine.clock_ms)
+        keyspace = self._machine.keyspace
+        elapsed_ms = 0 if self._counted_ms is None else now_ms - self._counted_ms
+        keyspace.ages.advance(elapsed_ms, keyspace.revision)
+        self._counted_ms = now_ms
         pause_ms = self.PAUSE_WHEN_FULL_MS if self._machine.is_at_quota else self.PAUSE_MS
         if not is_leader or (self._last_ms is not None and now_ms < self._last_ms + pause_ms):
             return []
@@ -132,7 +82,7 @@ class Housekeeping:
         if self._machine.quota_bytes != self._quota_bytes:
             commands.append((QuotaSet(self._quota_bytes), "configuration"))
         target = self.target(wall_ms)
-        if target > self._machine.keyspace.compact_revision:
+        if target > keyspace.compact_revision:
             commands.append((Compact(target), "automatic"))
         return commands
 
@@ -142,9 +92,8 @@ class Housekeeping:
         keyspace = machine.keyspace
         targets = [0]
         if keep.age_ms:
-            steady_ms = self._steady.time_ms(min(keep.age_ms, STEADY_MS))
-            now_ms = min(machine.clock_at(wall_ms), steady_ms)
-            targets.append(keyspace.times.revision_at(now_ms - keep.age_ms))
+            by_timestamp = keyspace.times.revision_at(machine.clock_at(wall_ms) - keep.age_ms)
+            targets.append(min(by_timestamp, keyspace.ages.older_than(keep.age_ms)))
         if keep.revisions:
             targets.append(keyspace.log.count_back(keep.revisions))
         if 0 < keep.history_bytes < keyspace.history_bytes or machine.is_at_quota:

@@ -58,6 +58,8 @@ TIMES_EVERY_MS: Final = 60_000
 """How often the (time, revision) samples, which map ages to revisions, are saved."""
 TIMES_MAX: Final = 4000
 """Number of saved samples. The default hour of history fits; a longer one is thinned."""
+AGES_MAX: Final = 1000
+"""The same for `RevisionAges`, whose precision affects only when history is compacted."""
 
 _log = logging.getLogger("coordinator.node")
 
@@ -178,6 +180,7 @@ class Persistence:
         if not 0 < due_in_ms <= TIMES_EVERY_MS or self._is_closed:  # The clock may have gone back.
             self._times_due_ms = machine.clock_ms + TIMES_EVERY_MS
             batch.meta["times"] = machine.keyspace.times.thinned(TIMES_MAX)
+            batch.meta["ages"] = machine.keyspace.ages.saved(AGES_MAX)
         self._write_behind.add(batch)
 
     def _on_durable(self, durable_index: int) -> None:

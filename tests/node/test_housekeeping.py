@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from coordinator.node.housekeeping import HistoryRetention, Housekeeping
+from coordinator.state.keyspace.ages import RevisionAges
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk import NoSpace
@@ -138,6 +139,31 @@ def test_history_of_several_days_is_compacted_by_age():
     machine.clock_ms = seconds * 1000
     target = Housekeeping(machine, HistoryRetention(48 * HOUR_MS), QUOTA).target()
     assert 24 * 3600 - 60 < target <= 24 * 3600
+
+
+def write_at(machine: Machine, wall_ms: int) -> None:
+    machine.advance_clock(wall_ms)
+    txn = machine.keyspace.begin(machine.clock_ms)
+    txn.put(0, b"key", b"value")
+    txn.commit()
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("wrong_ms", [YEAR_MS, -YEAR_MS, 0])
+def test_a_clock_that_stays_wrong_compacts_nothing_early(wrong_ms, restarts):
+    """From the fifth to the twentieth of 60 hourly writes, the clock is wrong."""
+    machine, retention = machine_with(0), HistoryRetention(24 * HOUR_MS)
+    keyspace, keeping = machine.keyspace, Housekeeping(machine, retention, QUOTA)
+    for hour in range(60):
+        wall_ms = 56 * YEAR_MS + hour * HOUR_MS + (wrong_ms if 5 <= hour < 20 else 0)
+        write_at(machine, wall_ms)
+        keeping.due(hour * HOUR_MS, wall_ms)
+        if restarts:
+            keyspace.ages = RevisionAges(keyspace.ages.saved(1000))
+            keeping = Housekeeping(machine, retention, QUOTA)
+            keeping.due(hour * HOUR_MS, wall_ms)
+        assert keeping.target(wall_ms) <= max(0, keyspace.revision - 24)
+    assert keeping.target(wall_ms) == keyspace.revision - 24
 
 
 def test_history_ages_while_nobody_writes():

@@ -14,6 +14,7 @@ from coordinator_sdk.protocol.kv import Compact, Put
 from tests.node.installing import MemoryEnvironment, Target, put
 from tests.node.running import running
 from tests.replica.cores import log_of
+from tests.replica.durations import HOUR_MS
 
 
 @pytest.mark.medium
@@ -35,6 +36,18 @@ async def test_revision_times_survive_a_restart(tmp_path: Path):
         await node.execute(Compact(node.revision))
     async with running(tmp_path) as node:
         assert len(node.keyspace.times) <= 1
+
+
+@pytest.mark.medium
+async def test_the_counted_age_of_history_survives_a_restart(tmp_path: Path):
+    async with running(tmp_path) as node:
+        await node.execute(Put(b"a", b"old"))
+        old = node.revision
+        node.keyspace.ages.advance(1000, old)
+        node.keyspace.ages.advance(HOUR_MS, old)
+        await node.execute(Put(b"a", b"new"))
+    async with running(tmp_path) as node:
+        assert node.keyspace.ages.older_than(HOUR_MS) == old
 
 
 async def test_revision_times_mostly_survive_a_crash(

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.latches import model as latches
-from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import HistoryRetention, Housekeeping
 from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.state.machine.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put
@@ -71,7 +71,7 @@ def test_retention_continues_under_new_leaders_with_wrong_clocks(member: AnyMemb
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.guarantee("clock-correction")
 def test_a_clock_that_was_ahead_leaves_no_trace(seed: int):
-    """However far and often the leader's clock is ahead for some minutes, the cluster's time is
+    """However far and often the leader's clock is ahead for a while, the cluster's time is
     right again with the next write after it is, and no history has been compacted early."""
     rng, member = random.Random(seed), SteppedMember()
     housekeeping = Housekeeping(
@@ -94,7 +94,7 @@ def test_a_clock_that_was_ahead_leaves_no_trace(seed: int):
     for _ in range(3):
         ahead_ms = rng.choice((2000, 9000, 60_000, HOUR_MS, YEAR_MS))
         member.wall_ms += ahead_ms
-        work(rng.randrange(20_000, STEADY_MS - 20_000))
+        work(rng.randrange(20_000, HOUR_MS // 2))
         member.wall_ms -= ahead_ms
         keep_writing(member, 5000)
         assert abs(member.machine.clock_ms - member.wall_ms) <= STEP_MS

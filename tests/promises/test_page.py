@@ -15,7 +15,6 @@ from coordinator.domains.latches.commands import OPENING_KEPT_MS
 from coordinator.domains.topics.message_ids import IDS_MAX
 from coordinator.engines.shared.links import SILENT_MS
 from coordinator.node.faults.comparison import BUSY_MS
-from coordinator.node.housekeeping import STEADY_MS
 from coordinator.state.machine import clock, requests
 from coordinator.state.machine.machine import HOOKS_PER_ENTRY
 from coordinator.state.machine.restore import begin_restored
@@ -91,7 +90,7 @@ def figures() -> dict[str, list[str]]:
             f"{topic.max_messages:,}",
             mib(topic.max_bytes),
         ],
-        "clock-correction": [f"{clock.STEP_MS // 1000} s", f"{STEADY_MS // 60_000} min"],
+        "clock-correction": [f"{clock.STEP_MS // 1000} s"],
         "no-reuse-after-restore": [f"{life_after(1) - life_after(0):,}"],
         "divergence-detection": [f"{2 * BUSY_MS // 1000} s"],
         "disk-space-reclamation": [mib(UNUSED_BYTES)],

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import HistoryRetention, Housekeeping
 from coordinator.state.machine.clock import EARLIEST_MS, JUMP_FINAL_MS, ClockJump
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import ApiKeyCreate, UserGrantRole
@@ -97,7 +97,7 @@ def test_a_clock_jump_causes_no_early_compaction():
     work(HOUR_MS // 2)
     assert compacted_to() == 0
     member.wall_ms += YEAR_MS
-    work(STEADY_MS // 2)
+    work(HOUR_MS // 3)
     assert compacted_to() == 0
     member.wall_ms -= YEAR_MS
     work(HOUR_MS)

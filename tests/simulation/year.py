@@ -42,8 +42,8 @@ WRITING_MS = 250 * DAY_MS
 LATE_MS = 3 * DAY_MS
 """Allowed delay. The run looks once a day, and a crash loses the time of the last write."""
 WRONG_CLOCKS_MS = (0, 0, 0, 0, 3 * YEAR_MS, -EPOCH_MS)
-WRONG_MS = 300_000
-"""How long clocks stay wrong after a restart: long enough for a leader to resume its timers."""
+WRONG_MS = 4 * HOUR_MS
+"""How long clocks stay wrong after a restart."""
 MOMENT_SECONDS = 0.12
 
 

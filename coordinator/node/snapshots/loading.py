@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
+from coordinator.state.keyspace.ages import RevisionAges
 from coordinator.state.keyspace.load import Loader
 from coordinator.state.keyspace.ranges import drain
 from coordinator.state.keyspace.records import KeyspaceMeta
@@ -107,6 +108,7 @@ async def _load_keyspace(
         loader.time(clock_ms, revision)
     keyspace = await _run(loader.finish_steps(counters, verify, pause is not None), pause)
     keyspace.times.forget_below(keyspace.compact_revision)
+    keyspace.ages = RevisionAges(meta.get("ages", ()))
     return keyspace
 
 

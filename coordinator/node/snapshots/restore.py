@@ -237,7 +237,7 @@ async def write_first_state(
     batch = machine_batch(machine)
     # By this, a restore from a folder recognizes the backups from before and after as related.
     batch.meta["first_cluster_id"] = first_cluster_id(await store.load_meta())
-    batch.meta |= {"cluster_id": cluster, "times": [], **(facts or {})}
+    batch.meta |= {"cluster_id": cluster, "times": [], "ages": [], **(facts or {})}
     await store.write(batch)
 
 

@@ -26,6 +26,7 @@ from coordinator_sdk.protocol.kv import (
 )
 
 from . import execute, refusals
+from .ages import RevisionAges
 from .history import TAIL_BYTES_MAX, RevisionLog, TimeIndex
 from .leases import LeaseTable
 from .ranges import CHUNK_KEYS, PendingRange, current_steps, drain, past_steps
@@ -67,6 +68,7 @@ class Keyspace:
         digest: The order-independent digest of the published live rows of both spaces.
         log: The tail of history in memory.
         times: When revisions happened.
+        ages: How old they are at least.
         leases: Every lease.
         open: The transaction that is being applied.
     """
@@ -85,6 +87,7 @@ class Keyspace:
         """Tombstones, and versions superseded by their own entry: droppable one revision later."""
         self.log = RevisionLog(FIRST_REVISION, tail_bytes_max)
         self.times = TimeIndex()
+        self.ages = RevisionAges()
         self.leases = LeaseTable()
         self.open: Transaction | None = None
 
@@ -175,6 +178,7 @@ class Keyspace:
             raise refusals.future_revision(revision, self.revision)
         self.compact_revision = revision
         self.times.forget_below(revision)
+        self.ages.forget_below(revision)
 
     def skip_revisions(self, count: int) -> None:
         """Jump to a later revision, and compact everything before it.
@@ -189,6 +193,7 @@ class Keyspace:
         self.compact_revision = self.revision
         self.log = RevisionLog(self.revision, self.log.bytes_max)
         self.times = TimeIndex()
+        self.ages = RevisionAges()
 
     def raise_revision(self, revision: int) -> None:
         """Jump to a later revision, and keep the history; the watch hub must then be reset."""
