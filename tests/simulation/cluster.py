@@ -29,7 +29,7 @@ from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.replica.cores import core_of
 from tests.simulation.clock import Life, VirtualLoop
 from tests.simulation.disk import Directory, Disk
-from tests.simulation.ports import ask
+from tests.simulation.ports import Ports
 
 EPOCH_MS = 1_700_000_000_000
 DRIFT_MAX = 0.001
@@ -130,7 +130,11 @@ class Host:
         environment = Environment(self, self._rng.getrandbits(64))
         node = Node(self.config, DOMAINS, self.cluster.engine_for(self), environment)
         node.containment.report = self._complain_of_contained  # type: ignore[method-assign]
-        node.on_tick += [DueRuns(node).tick, Refills(node).tick, Prober(node, ask).tick]
+        node.on_tick += [
+            DueRuns(node).tick,
+            Refills(node).tick,
+            Prober(node, self.cluster.ports.ask).tick,
+        ]
         node.on_tick.append(DueMessages(node).tick)
         self.cluster.nodes.append(node)
         self._running = self.life.start(self._run(node))
@@ -195,6 +199,7 @@ class Host:
         life, self.life, self.node = self.life, None, None
         if life is not None:
             life.end()
+        self.disk.is_in_use = False
         self._leave_network(is_silent=is_silent)
 
     def exit(self) -> None:
@@ -236,6 +241,7 @@ class Cluster:
         nodes: The member of each of those runs.
         trace: What happened lately, for people.
         complaints: Broken promises, noted while it ran.
+        ports: What answers the probes of instances.
     """
 
     loop: VirtualLoop
@@ -248,6 +254,7 @@ class Cluster:
     counts: Counter[str] = field(default_factory=Counter)
     trace: deque[str] = field(default_factory=lambda: deque(maxlen=TRACE_EVENTS))
     complaints: list[str] = field(default_factory=list)
+    ports: Ports = field(default_factory=Ports)
 
     def __post_init__(self) -> None:
         """Set up the machines of the first members."""

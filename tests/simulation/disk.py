@@ -51,6 +51,7 @@ class Disk:
         latency: Seconds that a sync of the log takes, at most; drawn anew for each.
         congestion: Every write takes between 80 % and all of these seconds in addition.
         stalled_until: No write that starts before this time finishes before it.
+        is_in_use: Whether the process that opened the log still runs.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, rng: random.Random) -> None:
@@ -62,6 +63,7 @@ class Disk:
         self.stalled_until = 0.0
         self.congestion = 0.0
         self.torn = 0
+        self.is_in_use = False
         self._loop = loop
         self._rng = rng
         self._log: DelayedLog | None = None
@@ -93,6 +95,7 @@ class Disk:
         if contents.torn_bytes:
             self.torn += 1
         self._log = DelayedLog(log, self)
+        self.is_in_use = True
         return self._log, contents
 
     def fail_sync(self) -> None:
@@ -143,7 +146,7 @@ class Disk:
         """Make space again."""
         self.files.capacity_bytes = None
         self.database.is_full = False
-        if self._log is not None:
+        if self._log is not None and self.is_in_use:
             self._log.retry_space()
 
     def cut_power(self) -> None:

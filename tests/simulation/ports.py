@@ -3,16 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.services import Instance
 
 
-async def ask(instance: Instance, options: object) -> str:
-    """Find out whether an instance works."""
-    await asyncio.sleep(0.02)
-    return trouble_at(instance.port)
+class Ports:
+    """Answers probes, always well within their timeout.
+
+    Attributes:
+        unanswered: How many probes of each registration, by its version, ended without an answer.
+            That happens if the member that sends them is paused for longer than the timeout.
+    """
+
+    def __init__(self) -> None:
+        self.unanswered: Counter[str] = Counter()
+
+    async def ask(self, instance: Instance, options: object) -> str:
+        """Find out whether an instance works."""
+        self.unanswered[instance.version] += 1
+        await asyncio.sleep(0.02)
+        self.unanswered[instance.version] -= 1
+        return trouble_at(instance.port)
 
 
 def trouble_at(port: int) -> str:

@@ -30,9 +30,18 @@ def check_probes(record: Record) -> list[str]:
             before = instances.pop(key, None)
             if event.kv.version:
                 now = instances[key] = instance_view(event.kv)
+                if record.unanswered_probes[now.version] and any(map(_timed_out, (before, now))):
+                    continue  # The member was paused, which says nothing about the port.
                 if complaint := _complaint(before, now):
                     found.append(f"revision {revision.number}: {now.instance} {complaint}")
     return found
+
+
+def _timed_out(instance: Instance | None) -> bool:
+    if instance is None:
+        return False
+    reason = instance.sources.probe_reason if instance.sources else instance.status_reason
+    return reason.startswith("no answer within")
 
 
 def _complaint(before: Instance | None, now: Instance) -> str:

@@ -39,12 +39,13 @@ async def inject(cluster: LivenessCluster, minority: list[Host]) -> None:
             case "kill" | "slow election":
                 host.kill()
     await asyncio.sleep(seconds)
+    if scenario.fault == "slow election":
+        # A restarted member has no slow sync to finish, so the leader would rightly yield to it.
+        await _speed_up_disks(cluster)
     cluster.heal()
     for host in minority:
         if host.life is None:
             host.boot()
-    if scenario.fault == "slow election":
-        await _speed_up_disks(cluster)
 
 
 def slow_down_disks(cluster: LivenessCluster) -> None:
