@@ -40,6 +40,7 @@ def build(port: int) -> FastAPI:
     """Create the application for the given port."""
     service = coordinated(
         service=common.SERVICE,
+        address="127.0.0.1",
         port=port,
         ttl=common.TTL_SECONDS,
         instance=common.name(),
