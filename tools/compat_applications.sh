@@ -3,7 +3,7 @@
 #   compat_applications.sh FOLDER [NAME...]     those made for etcd, 1.9 GB, or those that are named
 # The agent's tests need: consul consul-node consul-python dig haproxy prometheus-consul traefik
 # The test of logins with a service account needs: kubernetes kubectl
-# The tests of deploy/systemd need: sshd sudo
+# The tests of deploy/systemd need: sshd
 # A program that can't be fetched is reported, and the exit status is 1.
 set -eu
 
@@ -82,7 +82,6 @@ for name in $names; do
     rabbitmq) make_one rabbitmq from_conda_forge rabbitmq-server ;;
     seaweedfs) make_one seaweedfs from_conda_forge seaweedfs ;;
     sshd) make_one sshd from_debian openssh-server openssh-client libnss-wrapper libuid-wrapper libwrap0 ;;
-    sudo) make_one sudo from_debian sudo ;;
     tooz) make_one tooz from_pypi 'tooz[etcd3gw,ipc,memcached,redis]==9.1.0' pytest ddt fixtures testtools ;;
     traefik) make_one traefik from_conda_forge traefik ;;
     *) echo "compat-applications: there is no $name" && exit 2 ;;

@@ -10,7 +10,7 @@ from pathlib import Path
 from coordinator_sdk.testing import free_port
 from tests.deploy.installed import run
 from tests.deploy.programs import program
-from tests.drill.production.machines import kill_tree
+from tests.deploy.workstation import kill_tree
 from tests.shape.source import ROOT
 from tests.support.waiting import block_until
 

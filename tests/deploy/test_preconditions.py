@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from coordinator.storage.identity import DataDirectory
+from tests.deploy.workstation import write_program
 from tests.docs.blocks import blocks
-from tests.drill.production.machines import write_program
 from tests.shape.source import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.medium]

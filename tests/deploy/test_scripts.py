@@ -9,42 +9,57 @@ from pathlib import Path
 
 import pytest
 
+from tests.deploy import confined_ssh
 from tests.deploy.sshd import sshd, with_own_users
-from tests.drill.production import commands
-from tests.drill.production.machines import Site, write_program
+from tests.deploy.wheels import build_wheel
+from tests.deploy.workstation import Workstation, write_program
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 
-INSTALL = "deploy/systemd/install.sh 10.0.0.1"
+ADDRESS = "10.0.0.1"
+INSTALL = f"deploy/systemd/install.sh {ADDRESS}"
 CONFIGURE = "deploy/systemd/configure.sh"
+UNIT = "etc/systemd/system/coordinator.service"
+PRIVILEGED_PROGRAMS = {
+    "systemctl": '[ "$*" = daemon-reload ]',
+    "sudo": '[ "$1 $2" = "-n -H" ]; shift 2; USER=root exec "$@"',
+    "systemd-sysusers": '[ "$USER" = root ]',
+    "setpriv": '[ "$USER" = root ]; while [[ $1 == --* ]]; do shift; done; exec "$@"',
+    "chown": '[ "$USER" = root ]',
+}
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    site, folder = Site(tmp_path_factory.mktemp("site")), tmp_path_factory.mktemp("sshd")
-    site.shell(".venv/bin/coordctl certs --host 10.0.0.1; mkdir dist")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Workstation]:
+    """A workstation whose `ssh` reaches one server on loopback, whatever the address."""
+    wheel, folder = build_wheel(tmp_path_factory.mktemp("wheel")), tmp_path_factory.mktemp("sshd")
+    site = Workstation(tmp_path_factory.mktemp("site"), wheel)
+    for name, script in PRIVILEGED_PROGRAMS.items():
+        write_program(site.programs / name, script)
+    (site.folder / ADDRESS / "usr/local/bin").mkdir(parents=True)
+    site.shell(f".venv/bin/coordctl certs --host {ADDRESS}; mkdir dist")
     confined = (
-        f'ForceCommand SITE="{site.folder}" DEFAULT_ENDPOINT= "{sys.executable}" -P '
-        f'"{commands.__file__}" ssh "$USER@{site.machines[0]}" "$SSH_ORIGINAL_COMMAND"'
+        f'ForceCommand SITE="{site.folder}" "{sys.executable}" -P '
+        f'"{confined_ssh.__file__}" "$USER@{ADDRESS}" "$SSH_ORIGINAL_COMMAND"'
     )
     with sshd(folder, with_own_users(folder), confined) as ssh:
-        write_program(site.folder / "bin/ssh", f'exec {ssh} "$@"')
+        write_program(site.programs / "ssh", f'exec {ssh} "$@"')
         yield site
 
 
 @pytest.fixture(autouse=True)
-def machine(site: Site) -> Path:
+def machine(site: Workstation) -> Path:
     """An empty machine, to which a user with sudo logs in."""
-    site.user, site.hosts = "admin", site.machines[:1]
-    machine = site.folder / site.hosts[0]
+    site.user, site.hosts = "admin", [ADDRESS]
+    machine = site.folder / ADDRESS
     for name in ("opt", "etc"):
         shutil.rmtree(machine / name, ignore_errors=True)
     return machine
 
 
-def build(site: Site, text: str) -> Path:
+def build(site: Workstation, text: str) -> Path:
     """Put a small wheel of version 1.0 into dist/, whose program prints a text."""
-    path = site.workstation / "dist/coordinator_server-1.0-py3-none-any.whl"
+    path = site.checkout / "dist/coordinator_server-1.0-py3-none-any.whl"
     metadata = {
         "METADATA": "Metadata-Version: 2.1\nName: coordinator-server\nVersion: 1.0\n",
         "WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
@@ -58,32 +73,43 @@ def build(site: Site, text: str) -> Path:
     return path
 
 
-def selected(site: Site) -> str:
+def selected(site: Workstation) -> str:
     return site.shell("on_members coordinator").strip()
 
 
+def test_paths_stay_inside_the_machine() -> None:
+    confined = confined_ssh.confine('mv /etc/a --to=/var/b "/opt" ./c >/d http://e', Path("/M"))
+    assert confined == 'mv /M/etc/a --to=/M/var/b "/M/opt" ./c >/M/d http://e'
+
+
 @pytest.mark.parametrize("user", ["", "admin"])
-def test_a_whole_command_runs_as_root_with_its_quotes_and_input(site: Site, user: str) -> None:
+def test_a_whole_command_runs_as_root_with_its_quotes_and_input(
+    site: Workstation, user: str
+) -> None:
     site.user = user
     output = site.shell(r"""on_member 10.0.0.1 "cat && echo 'a  \$b'" '$USER'""", typed="input ")
     assert output == "input a  $b root\n"
 
 
-def test_another_build_of_a_version_is_installed_and_rolled_back(site: Site, machine: Path) -> None:
+def test_another_build_of_a_version_is_installed_and_rolled_back(
+    site: Workstation, machine: Path
+) -> None:
     build(site, "first")
     site.shell(INSTALL)
     name = (machine / "opt/coordinator").resolve().name.removeprefix("coordinator-")
-    unit = (machine / commands.UNIT).read_text()
+    unit = (machine / UNIT).read_text()
     build(site, "second")
     site.shell(f"echo '# changed' >> deploy/systemd/coordinator.service; {INSTALL}")
     assert name in site.shell("deploy/systemd/rollback.sh 0.9 $HOSTS", fails=True)
     assert selected(site) == "second"
     site.shell(f"deploy/systemd/rollback.sh {name} $HOSTS")
     assert selected(site) == "first"
-    assert (machine / commands.UNIT).read_text() == unit
+    assert (machine / UNIT).read_text() == unit
 
 
-def test_a_failed_installation_names_its_cause_and_is_removed(site: Site, machine: Path) -> None:
+def test_a_failed_installation_names_its_cause_and_is_removed(
+    site: Workstation, machine: Path
+) -> None:
     wheel = build(site, "first")
     site.shell(INSTALL)
     before = set((machine / "opt").iterdir())
@@ -106,7 +132,7 @@ def test_a_failed_installation_names_its_cause_and_is_removed(site: Site, machin
     ids=["hidden Python", "unreadable Python", "unreachable second machine"],
 )
 def test_nothing_is_installed_unless_all_machines_can_run_it(
-    site: Site, machine: Path, program: str, script: str, reason: str
+    site: Workstation, machine: Path, program: str, script: str, reason: str
 ) -> None:
     build(site, "first")
     path = site.folder / "bin" / program
@@ -119,7 +145,7 @@ def test_nothing_is_installed_unless_all_machines_can_run_it(
     assert list(machine.glob("opt/*")) == []
 
 
-def test_a_manual_installation_is_replaced_and_kept(site: Site, machine: Path) -> None:
+def test_a_manual_installation_is_replaced_and_kept(site: Workstation, machine: Path) -> None:
     manual, wheel = machine / "opt/coordinator", build(site, "manual")
     site.shell(f"python3 -m venv {manual}; {manual}/bin/pip install {wheel}")
     build(site, "scripted")
@@ -129,16 +155,18 @@ def test_a_manual_installation_is_replaced_and_kept(site: Site, machine: Path) -
     assert selected(site) == "manual"
 
 
-def test_the_extra_files_of_macos_tar_are_dropped(site: Site, machine: Path) -> None:
-    (site.workstation / "macos").mkdir()
+def test_the_extra_files_of_macos_tar_are_dropped(site: Workstation, machine: Path) -> None:
+    (site.checkout / "macos").mkdir()
     tar = f'touch "$4/._ca.pem"; exec {shutil.which("tar")} "$@"'
-    write_program(site.workstation / "macos/tar", tar)
+    write_program(site.checkout / "macos/tar", tar)
     site.shell(f"PATH=$PWD/macos:$PATH {CONFIGURE}")
     assert (machine / "etc/coordinator/ca.pem").exists()
     assert not list(machine.glob("etc/**/._*"))
 
 
-def test_a_host_name_is_advertised_and_its_address_is_bound(site: Site, machine: Path) -> None:
+def test_a_host_name_is_advertised_and_its_address_is_bound(
+    site: Workstation, machine: Path
+) -> None:
     site.hosts = ["one.test"]
     write_program(site.folder / "bin/getent", "echo 127.0.1.1 STREAM")
     assert "/etc/hosts" in site.shell(CONFIGURE, fails=True)
@@ -146,6 +174,6 @@ def test_a_host_name_is_advertised_and_its_address_is_bound(site: Site, machine:
     write_program(site.folder / "bin/getent", f"printf '%s STREAM\\n' 127.0.1.1 {machine.name}")
     site.shell(CONFIGURE)
     settings = tomllib.loads((machine / "etc/coordinator/coordinator.toml").read_text())
-    assert settings["listen-peer-urls"] == [f"https://{machine.name}:{site.ports[2380]}"]
-    assert settings["initial-advertise-peer-urls"] == [f"https://one.test:{site.ports[2380]}"]
-    assert settings["advertise-client-urls"] == site.urls
+    assert settings["listen-peer-urls"] == [f"https://{machine.name}:2380"]
+    assert settings["initial-advertise-peer-urls"] == ["https://one.test:2380"]
+    assert settings["advertise-client-urls"] == ["https://one.test:2379"]

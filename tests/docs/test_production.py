@@ -4,7 +4,6 @@ import re
 import shutil
 import tomllib
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -12,12 +11,11 @@ import pytest
 from coordinator_sdk import TLS, ConnectFailed, Password
 from coordinator_sdk.sync import Client
 from tests.docs.blocks import blocks
-from tests.drill.production.machines import Site
+from tests.drill.production.machines import Site, open_site
 from tests.support.waiting import block_until
 
 
 def test_the_settings_require_a_login_and_fit_the_unit(repository: Path) -> None:
-    """Simulated machines show neither: their clients are local, and they have no sandbox."""
     settings = tomllib.loads((repository / "deploy/coordinator.toml").read_text())
     assert settings["require-auth"] is True
     unit = (repository / "deploy/systemd/coordinator.service").read_text()
@@ -29,7 +27,7 @@ def test_the_settings_require_a_login_and_fit_the_unit(repository: Path) -> None
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """Today's release, with the settings as they are shipped."""
-    with closing(Site(tmp_path_factory.mktemp("site"))) as site:
+    with open_site(tmp_path_factory.mktemp("site"), machines=4) as site:
         site.recipe("production", "setup")
         site.await_voters()
         yield site
@@ -38,7 +36,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 @pytest.mark.slow
 @pytest.mark.nightly
 @pytest.mark.process
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1200)
 class TestRecipes:
     def test_members_get_no_key_of_an_authority_or_client(self, site: Site) -> None:
         keys = list((site.folder / site.hosts[0] / "etc").rglob("*-key.pem"))
@@ -54,7 +52,7 @@ class TestRecipes:
     def test_a_backup_is_saved_and_verified(self, site: Site) -> None:
         site.shell("until coordctl snapshot last; do :; done")  # The first scheduled backup.
         site.recipe("production", "backup")
-        assert (site.workstation / "backup.db").exists()
+        assert (site.checkout / "backup.db").exists()
 
     def test_a_revoked_client_is_rejected_after_renewal(self, site: Site, tmp_path: Path) -> None:
         site.shell("coordctl certs client alice; coordctl user add alice --no-password")
@@ -71,7 +69,7 @@ class TestRecipes:
         site.recipe("tls", "revoke")
         site.recipe("tls", "renew")
         block_until("the rejection", lambda: not is_admitted())
-        assert "CN=alice is revoked" in str(site.log_ends())
+        block_until("the reason", lambda: "CN=alice is revoked" in str(site.log_ends()))
 
     def test_the_root_password_is_reset(self, site: Site) -> None:
         site.recipe("authentication", "reset", typed="a new password\n" * 2)
@@ -81,7 +79,7 @@ class TestRecipes:
     def test_a_survivor_keeps_its_name_data_and_tls_and_gets_a_peer(self, site: Site) -> None:
         site.shell("coordctl --endpoints https://10.0.0.1:2379 put kept yes")
         site.recipe("cluster", "retire")
-        site.kill(site.hosts[1])
+        site.machines[site.hosts[1]].cut_power()
         site.recipe("backups", "recover")
         site.await_voters()
         site.recipe("tls", "renew")  # The settings of a sole member must be valid too.

@@ -21,7 +21,7 @@ from typing import Any
 from tests.bench.measure import disk_sync, machine_facts
 from tests.drill.alone import alone
 from tests.drill.availability.firewall import FirewalledLoop
-from tests.drill.availability.page import write_page
+from tests.drill.availability.page import write_page as write_availability_page
 from tests.drill.availability.results import FAULTS, SYSTEMS
 from tests.drill.availability.scenario import availability
 from tests.drill.catchup import catchup
@@ -38,6 +38,8 @@ from tests.drill.partition import partition
 from tests.drill.pauses import pauses
 from tests.drill.postgres_engine import postgres_engine
 from tests.drill.powercut import powercut
+from tests.drill.production.page import ENGINES
+from tests.drill.production.page import write_page as write_sizing_page
 from tests.drill.production.scenario import production
 from tests.drill.tickets import tickets
 from tests.drill.toolbox import toolbox
@@ -70,6 +72,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "visitors": visitors,
     "workers": workers,
 }
+PAGE_WRITERS = {"availability": write_availability_page, "production": write_sizing_page}
 
 
 def main(argv: list[str]) -> int:
@@ -89,14 +92,16 @@ def main(argv: list[str]) -> int:
     of_availability.add_argument("--round-trips", nargs="+", type=int, help="in milliseconds")
     of_availability.add_argument("--faults", nargs="+", choices=FAULTS, help="run only these")
     of_availability.add_argument("--systems", nargs="+", choices=SYSTEMS, help="run only these")
-    of_availability.add_argument("--page", **flag, help="write the table in docs/availability.md")
+    of_production = parser.add_argument_group("production")
+    of_production.add_argument("--engine", choices=ENGINES, help="only soak, unless it is raft")
+    of_production.add_argument("--commit", help="only soak, with the server of this commit")
+    parser.add_argument("--page", **flag, help="write the result to the manual")
     arguments = parser.parse_args(argv)
     drill = DRILLS[arguments.name]
     chosen = {key: value for key, value in vars(arguments).items() if key not in ("name", "check")}
     options = {name: value for name, value in chosen.items() if value is not None}
-    loop_factory = None
-    if drill is availability:
-        loop_factory = FirewalledLoop
+    loop_factory = FirewalledLoop if drill is availability else None
+    if arguments.name in PAGE_WRITERS:
         options.pop("page", None)
     if unknown := options.keys() - inspect.signature(drill).parameters.keys():
         parser.error(f"{arguments.name} takes no --{min(unknown)}")
@@ -115,12 +120,13 @@ def main(argv: list[str]) -> int:
             **runner.run(drill(directory, **options)),
             "seconds": round(time.time() - began, 1),
         }
-    path = RESULTS / f"{arguments.name}{'-light' if arguments.light else ''}.json"
+    parts = (arguments.name, arguments.light and "light", arguments.engine, arguments.commit)
+    path = RESULTS / f"{'-'.join(filter(None, parts))}.json"
     path.write_text(json.dumps(report, indent=2) + "\n")
     print(json.dumps(report, indent=2))
     print(f"written to {path}")
     if arguments.page:
-        write_page(report)
+        PAGE_WRITERS[arguments.name](report)
     return 1 if arguments.check and not report["passed"] else 0
 
 

@@ -1,24 +1,14 @@
 """The production rehearsal: its verdicts detect each fault, and its short form passes."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from tests.drill.production.alerts import DOWN, EXPIRES, Cause, without_cause
-from tests.drill.production.commands import confine
 from tests.drill.production.growth import Growth
 from tests.drill.production.ledger import Ledger, keys_of
 from tests.drill.production.logs import Logs
 from tests.drill.production.scenario import APPLICATION_LINES, rehearse
-
-
-def test_paths_stay_inside_the_machine():
-    confined = confine(
-        'mv /etc/a --to=/var/b "/opt" ./c >/d http://127.0.0.1:1', Path("/127.1.1.2")
-    )
-    expected = 'mv M/etc/a --to=M/var/b "M/opt" ./c >M/d http://127.1.1.102:1'
-    assert confined == expected.replace("M", "/127.1.1.2")
 
 
 def test_lost_and_duplicated_orders_are_detected(tmp_path):
@@ -63,10 +53,16 @@ def test_only_steady_growth_counts():
     assert [line.split()[0] for line in growth.problems()] == ["leak", "socket"]
 
 
+def test_growth_per_hour_compares_the_first_and_last_quarter():
+    growth = Growth(step_kib=10)
+    growth.samples = {"a memory KiB": [1000, 9000, 0, 0, 0, 0, 9000, 4000], "a disk KiB": [0] * 8}
+    assert growth.megabytes_per_hour(seconds=1800) == {"a": 8.2}
+
+
 @pytest.mark.slow
 @pytest.mark.nightly
 @pytest.mark.process
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(2400)
 def test_the_short_rehearsal_passes(tmp_path):
     """Orders survive the manual's upgrade, renewal, replacement and restore, and member faults."""
     report = rehearse(tmp_path, seconds=0)

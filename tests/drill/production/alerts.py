@@ -81,7 +81,7 @@ class Alerts:
 
     def update_targets(self) -> None:
         """Scrape the current members."""
-        targets = [f"{host}:{self._site.ports[2381]}" for host in self._site.hosts]
+        targets = [f"{host}:2381" for host in self._site.hosts]
         (self._folder / "new").write_text(json.dumps([{"targets": targets}]))
         (self._folder / "new").replace(self._folder / "targets.json")
 

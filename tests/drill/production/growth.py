@@ -10,6 +10,7 @@ from pathlib import Path
 import psutil
 
 PARTS = 4
+MEMORY = " memory KiB"
 
 
 class Growth:
@@ -26,7 +27,7 @@ class Growth:
     def sample(self, processes: dict[str, psutil.Process], folders: dict[str, Path]) -> None:
         """Measure processes and folders."""
         for name, process in processes.items():
-            self.samples[f"{name} memory KiB"].append(process.memory_info().rss >> 10)
+            self.samples[name + MEMORY].append(process.memory_info().rss >> 10)
             self.samples[f"{name} descriptors"].append(process.num_fds())
         for name, folder in folders.items():
             size = 0
@@ -41,6 +42,15 @@ class Growth:
             name: [min(values[part * size : (part + 1) * size]) for part in range(PARTS)]
             for name, values in self.samples.items()
             if (size := len(values) // PARTS)
+        }
+
+    def megabytes_per_hour(self, seconds: float) -> dict[str, float]:
+        """Return how fast each process's minimum of memory rose, if sampling took ``seconds``."""
+        hours = seconds / 3600 * (PARTS - 1) / PARTS
+        return {
+            name.removesuffix(MEMORY): round((minima[-1] - minima[0]) * 1024 / 1e6 / hours, 1)
+            for name, minima in self.minima().items()
+            if name.endswith(MEMORY)
         }
 
     def problems(self, descriptors: int = 1) -> list[str]:

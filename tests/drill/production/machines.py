@@ -1,67 +1,31 @@
-"""A workstation and four machines, on which the manual's recipes run as they are printed.
-
-Each machine is a folder and a loopback address. Wheels are really installed, but take their
-dependencies from this environment, so that no package index is needed.
-"""
+"""A workstation and up to four Debian hosts, on which the manual's recipes run as printed."""
 
 from __future__ import annotations
 
-import contextlib
-import os
-import re
-import secrets
 import shutil
-import subprocess
-import sys
-import sysconfig
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 import psutil
+import pytest
 
 from coordinator_sdk import TLS
 from coordinator_sdk.sync import Client
-from coordinator_sdk.testing import free_port
+from tests.deploy import nspawn
+from tests.deploy.installed import run
+from tests.deploy.wheels import build_wheel
+from tests.deploy.workstation import Workstation, write_program
 from tests.docs.blocks import blocks
-from tests.drill.production import commands
-from tests.drill.production.wheels import build_wheel
 from tests.shape.source import ROOT
+from tests.support import slow_disk
 from tests.support.waiting import block_until
 
-RECIPE_SECONDS = 300
-STAND_INS = {
-    "ssh": f'exec "{sys.executable}" -P "{commands.__file__}" ssh "$@"',
-    "systemctl": f'exec "{sys.executable}" -P "{commands.__file__}" systemctl "$@"',
-    "sudo": '[ "$1 $2" = "-n -H" ]; shift 2; USER=root exec "$@"',
-    "systemd-sysusers": '[ "$USER" = root ]',
-    "setpriv": '[ "$USER" = root ]; while [[ $1 == --* ]]; do shift; done; exec "$@"',
-    "chown": '[ "$USER" = root ]',
-    "make": '[ "$*" = dist ]; rm -rf dist; mkdir dist; cp "$WHEEL" dist',
-    "python3": f"""[ "$1 $2" = "-m venv" ] || exec "{sys.executable}" "$@"
-        "{sys.executable}" -m venv --without-pip "$3"
-        cp "$(dirname "$0")/pip" "$3/bin"
-        cd "$3"/lib/*/site-packages
-        echo "{sysconfig.get_path("purelib")}" > dependencies.pth""",
-    "pip": f"""case "$*" in check | *requirements.lock) exit ;; esac
-        exec "{sysconfig.get_path("scripts")}/uv" pip install --no-deps --offline --no-cache \
-        --quiet --link-mode=copy --python "$(dirname "$0")/python" "${{@: -1}}" """,
-}
-
-
-def write_program(path: Path, script: str) -> None:
-    """Create a program from Bash commands."""
-    path.write_text(f"#!/bin/bash\nset -e\n{script}\n")
-    path.chmod(0o755)
-
-
-def kill_tree(pid: int) -> None:
-    """Kill a process that was started here, and its descendants."""
-    with contextlib.suppress(psutil.NoSuchProcess):
-        parent = psutil.Process(pid)
-        for process in (parent, *parent.children(recursive=True)):
-            with contextlib.suppress(psutil.NoSuchProcess):
-                process.kill()
+ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4")
+VOLUME = "/srv/volume"
+"""A directory that stands for the manual's block device, because a container has none."""
 
 
 def host_of(url: str) -> str:
@@ -69,99 +33,60 @@ def host_of(url: str) -> str:
     return urlsplit(url).hostname or ""
 
 
-class Site:
-    """The machines, all empty at first, and a workstation that has today's `coordctl`.
+class Site(Workstation):
+    """A workstation with today's `coordctl`, and the machines that it administers.
 
     Attributes:
-        machines: The addresses that stand for 10.0.0.1 to 10.0.0.4.
-        hosts: The members, as the last recipe left them in ``$HOSTS``.
-        ports: The port that stands for each one in the manual.
-        wheel: What `make dist` yields.
-        user: Who logs in to the machines; empty for the default.
+        machines: The hosts that were added, by address.
         logs: Has one file for each member and application.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder = folder.resolve()
-        self._network = f"127.{1 + secrets.randbelow(250)}.{secrets.randbelow(250)}."
-        self.machines = [f"{self._network}{number}" for number in range(1, 5)]
-        self.hosts: list[str] = []
-        self.user = ""
-        self.ports = {port: free_port() for port in (2379, 2380, 2381)}
-        self.workstation, self.logs = folder / "workstation", folder / "logs"
-        self.wheel = build_wheel(folder / "wheel")
+    def __init__(self, folder: Path, wheels: Path) -> None:
+        super().__init__(folder, build_wheel(folder / "wheel"))
+        self._wheels = wheels
+        self.machines: dict[str, nspawn.Host] = {}
+        self.logs = self.folder / "logs"
         self.logs.mkdir()
-        (folder / "bin").mkdir()
-        for name, script in STAND_INS.items():
-            write_program(folder / "bin" / name, script)
-        for machine in self.machines:
-            for path in ("run", "usr/local/bin"):
-                (folder / machine / path).mkdir(parents=True)
-        deploy = self.workstation / "deploy"
-        shutil.copytree(ROOT / "deploy", deploy)
-        shutil.copy(ROOT / "requirements.lock", self.workstation)
-        for file in (deploy / "coordinator.toml", *deploy.glob("systemd/*.sh")):
-            file.write_text(self._localize(file.read_text()))
-        self.shell('python3 -m venv .venv; .venv/bin/pip install "$WHEEL"')
-
-    def _localize(self, text: str) -> str:
-        text = re.sub(r":(2379|2380|2381)\b", lambda port: f":{self.ports[int(port[1])]}", text)
-        return text.replace("10.0.0.", self._network)
-
-    def edit_settings(self, settings: dict[str, str]) -> None:
-        """Change the workstation's settings file."""
-        file = self.workstation / "deploy/coordinator.toml"
-        lines = file.read_text().splitlines()
-        lines = [line for line in lines if line.partition(" = ")[0] not in settings]
-        lines += [f'{name} = "{value}"' for name, value in settings.items()]
-        file.write_text("\n".join(lines))
-
-    def recipe(self, page: str, name: str, typed: str = "", *, fails: bool = False) -> str:
-        """Run a block of a how-to page, and return its output."""
-        return self.shell(blocks(ROOT / f"docs/howto/{page}.md")[f"{name}.sh"], typed, fails=fails)
-
-    def shell(self, script: str, typed: str = "", *, fails: bool = False) -> str:
-        """Run commands on the workstation and return the output; ``fails`` expects a failure."""
-        prepare = f". deploy/systemd/env.sh {' '.join(self.hosts)}" if self.hosts else ""
-        whole = f"trap 'echo ${{HOSTS-}} > hosts' EXIT\n{prepare}\n{self._localize(script)}"
-        with subprocess.Popen(
-            ["bash", "-euo", "pipefail", "-c", whole],
-            cwd=self.workstation,
-            env={
-                "PATH": f"{self.folder}/bin:{os.defpath}",
-                "HOME": str(self.workstation),
-                "SITE": str(self.folder),
-                "DEPLOY_USER": self.user,
-                "WHEEL": str(self.wheel),
-                "DEFAULT_ENDPOINT": self._localize("http://127.0.0.1:2379"),
-                # All machines share this one's processors, with each other and with other tests.
-                "COORDCTL_DIAL_TIMEOUT": "20s",
-                "COORDCTL_COMMAND_TIMEOUT": "30s",
-            },
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        ) as shell:
-            try:
-                output, _ = shell.communicate(typed, RECIPE_SECONDS)
-            except BaseException:
-                kill_tree(shell.pid)
-                raise
-        assert bool(shell.returncode) == fails, (
-            f"exit status {shell.returncode}:\n{script}\n{output}"
+        run("ssh-keygen", "-t", "ed25519", "-N", "", "-f", "key", cwd=self.folder)
+        host_key = (nspawn.image() / "etc/ssh/ssh_host_ed25519_key.pub").read_text()
+        (self.folder / "known_hosts").write_text(f"* {host_key}")
+        settings = (
+            f"IdentityFile {self.folder}/key",
+            f"UserKnownHostsFile {self.folder}/known_hosts",
+            "IdentityAgent none",
+            "BatchMode yes",
+            "KexAlgorithms curve25519-sha256",
         )
-        self.hosts = (self.workstation / "hosts").read_text().split()
-        return output
+        (self.folder / "ssh_config").write_text("\n".join((*settings, "")))
+        ssh = f'exec {shutil.which("ssh")} -F "{self.folder}/ssh_config" "$@"'
+        write_program(self.programs / "ssh", ssh)
+
+    def add_machines(self, *addresses: str) -> None:
+        """Boot empty machines, each with a data volume whose syncs take a realistic time."""
+        mount = blocks(ROOT / "docs/howto/production.md")["volume.sh"]
+        mount = mount.replace("/dev/mapper/coordinator", VOLUME)
+        mount = mount.replace("ext4 defaults,nofail 0 2", "none bind,nofail 0 0")
+        for address in addresses:
+            log = self.logs / f"{address}.log"
+            host = nspawn.Host(self.folder / address, address, self._wheels, log)
+            self.machines[address] = host
+            host.write("etc/ssh/operators", (self.folder / "key.pub").read_text())
+            shutil.copytree(slow_disk.SITE, host.folder / "srv/slow-disk")
+            host.write(
+                "etc/systemd/system/coordinator.service.d/slow-disk.conf",
+                "[Service]\nEnvironment=PYTHONPATH=/srv/slow-disk\n",
+            )
+            host.boot()
+            host.run(f"mkdir {VOLUME}\n{mount}")
 
     @property
     def urls(self) -> list[str]:
         """The members' client URLs."""
-        return [f"https://{host}:{self.ports[2379]}" for host in self.hosts]
+        return [f"https://{host}:2379" for host in self.hosts]
 
     def certificate(self, user: str) -> tuple[str, str, str]:
         """Return the paths of the CA, and of a user's certificate and key."""
-        certs = self.workstation / "certs"
+        certs = self.checkout / "certs"
         return f"{certs}/ca.pem", f"{certs}/{user}.pem", f"{certs}/{user}-key.pem"
 
     def client(self, user: str = "root", first: str = "", **options: Any) -> Client:
@@ -182,21 +107,44 @@ class Site:
 
     def member(self, host: str) -> psutil.Process:
         """Return a member's process, which must be running."""
-        process = commands.member_process(self.folder / host)
+        process = self.machines[host].member()
         assert process, f"the member {host} has exited"
         return process
 
-    def kill(self, host: str) -> None:
-        """Kill the member of a machine, if it has one."""
-        if process := commands.member_process(self.folder / host):
-            kill_tree(process.pid)
-        block_until("a member's exit", lambda: not commands.member_process(self.folder / host))
+    def state_folder(self, host: str) -> Path:
+        """Return the directory with a running machine's data and backups."""
+        return self.machines[host].files / "var/lib/coordinator"
 
     def log_ends(self) -> dict[str, list[str]]:
         """Return the last lines of every log."""
         return {log.stem: log.read_text().splitlines()[-12:] for log in sorted(self.logs.iterdir())}
 
     def close(self) -> None:
-        """Kill all members."""
-        for machine in self.machines:
-            self.kill(machine)
+        """Switch all machines off, and delete them."""
+        for host in self.machines.values():
+            host.cut_power()
+            shutil.rmtree(host.folder)
+
+
+@contextmanager
+def open_site(folder: Path, machines: int = 3, commit: str = "") -> Iterator[Site]:
+    """Move this thread to a site's private network until the block ends.
+
+    Args:
+        folder: An empty directory outside the checkout.
+        machines: How many machines are running at first.
+        commit: An earlier release whose dependencies the machines can install too.
+    """
+    if reason := nspawn.missing():
+        pytest.skip(reason)
+    # The private network reaches no package index, so everything is downloaded first.
+    nspawn.image()
+    wheels = nspawn.download_packages((ROOT / "requirements.lock").read_text())
+    if commit:
+        nspawn.download_packages(run("git", "show", f"{commit}:requirements.lock", cwd=ROOT))
+    with ExitStack() as stack:
+        stack.enter_context(nspawn.private_network())
+        site = Site(folder, wheels)
+        stack.callback(site.close)
+        site.add_machines(*ADDRESSES[:machines])
+        yield site

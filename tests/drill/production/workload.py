@@ -12,8 +12,9 @@ import psutil
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import free_port
 from examples.order_system import common
+from tests.deploy.workstation import kill_tree
 from tests.docs.blocks import is_taken
-from tests.drill.production.machines import Site, kill_tree
+from tests.drill.production.machines import Site
 from tests.shape.source import ROOT
 from tests.support import nodejs
 from tests.support.waiting import block_until
@@ -66,6 +67,7 @@ class Workload:
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         self.folder = site.folder / "applications"
         self.password = secrets.token_hex()
+        self.agent_port = free_port()
         shutil.copytree(ROOT / "examples/order_system", self.folder / "order_system")
         nodejs.install_client(self.folder)
         (self.folder / "node_modules/undici").mkdir()
@@ -90,7 +92,7 @@ class Workload:
 
     def start(self) -> None:
         """Start all parts."""
-        agent, invoices = free_port(), free_port()
+        agent, invoices = self.agent_port, free_port()
         self._start(
             "agent",
             f"coordinator agent --listen 127.0.0.1:{agent} --advertise 127.0.0.1 --node shop",
@@ -117,7 +119,7 @@ class Workload:
             names = ("COORDINATOR_CACERT", "COORDINATOR_CERT", "COORDINATOR_KEY")
             variables.update(zip(names, site.certificate(user), strict=True))
         variables |= {
-            "PATH": f"{site.workstation}/.venv/bin:{os.path.dirname(nodejs.node())}",
+            "PATH": f"{site.checkout}/.venv/bin:{os.path.dirname(nodejs.node())}",
             "HOME": str(self.folder),
             "COORDINATOR_ENDPOINTS": ",".join(site.urls),
             "COORDINATOR_APPLICATION": name,

@@ -216,9 +216,11 @@ class Stream:
 
 
 @contextlib.asynccontextmanager
-async def connected(port: int, *, greets: bool = True, **options: Any) -> AsyncIterator[Grpc]:
-    """Open a connection to a member of this machine."""
-    reader, writer = await asyncio.open_connection("127.0.0.1", port, **options)
+async def connected(
+    port: int, *, host: str = "127.0.0.1", greets: bool = True, **options: Any
+) -> AsyncIterator[Grpc]:
+    """Open a connection to a member."""
+    reader, writer = await asyncio.open_connection(host, port, **options)
     grpc = Grpc(reader, writer)
     try:
         if greets:
