@@ -43,6 +43,8 @@ from coordinator_sdk.protocol.services import (
 DOMAIN = "services"
 DEFAULT_STATUSES = (PASSING, WARNING)
 """The statuses that take traffic; `discover` returns these by default."""
+SUMMARY_TAGS_MAX = 20
+"""The most tags that a list of services has for one service."""
 
 
 class StoredSources(StatusSources):
@@ -184,8 +186,9 @@ def discover(records: ListableRecords, query: ServiceDiscover) -> Iterator[list[
 
 
 def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[ServiceSummary]]:
-    """Count the instances of each service by status; services in the order of their names."""
+    """Count each service's instances by status, and collect their tags; services by name."""
     last: ServiceSummary | None = None
+    merged_tags: list[str] = []
     for chunk in records.chunks(
         *instances_by_prefix(request.namespace, request.prefix, request.page)
     ):
@@ -195,8 +198,12 @@ def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[S
                 if last is not None:
                     counted.append(last)
                 last = ServiceSummary(request.namespace, instance.service, 0, {})
+                merged_tags = []
             last.instances += 1
             last.statuses[instance.status] = last.statuses.get(instance.status, 0) + 1
+            if instance.tags != merged_tags:  # Most instances have the tags of the previous one.
+                merged_tags = instance.tags
+                last.tags = sorted({*last.tags, *merged_tags})[:SUMMARY_TAGS_MAX]
         yield counted
     if last is not None:
         yield [last]

@@ -294,12 +294,13 @@ ServiceItem = ServiceSnapshot | ServiceChange
 
 
 class ServiceSummary(Struct, array_like=True):
-    """A service with its instance counts."""
+    """A service with its instance counts, and up to 20 of its instances' tags in sorted order."""
 
     namespace: str
     service: str
     instances: int
     statuses: dict[str, int] = {}
+    tags: list[str] = []
 
 
 class ServiceRegisterResult(Struct, array_like=True):

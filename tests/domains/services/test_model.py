@@ -87,6 +87,20 @@ def test_discovery_returns_exactly_the_matching_instances(instances, query):
 
 
 @pytest.mark.parametrize(
+    ("tags", "found"),
+    [(["a"], ["a", "ab"]), (["a", "b"], ["ab"]), (["a", "!b"], ["a"]), (["a", "c"], [])],
+)
+def test_discovery_requires_all_tags(tags, found):
+    """An instance that matches only some of the tags is left out."""
+    machine = FakeMachine(DOMAIN)
+    machine.open_session(1)
+    for name in ("a", "ab", "b"):
+        machine.apply(ServiceRegister(NS, "s", 1, name, tags=list(name)))
+    instances = whole(model.discover(machine, ServiceDiscover(NS, "s", tags=tags)))
+    assert [instance.instance for instance in instances] == found
+
+
+@pytest.mark.parametrize(
     ("text", "version", "accepted"),
     [
         ("", "anything", True),
@@ -144,6 +158,28 @@ def test_the_list_counts_instances_by_status():
         "a",
         "ab",
         "b",
+    ]
+
+
+def test_the_list_has_the_tags_of_all_instances():
+    """Each service has its own tags, sorted, without repetition and up to a limit."""
+    machine = FakeMachine(DOMAIN)
+    machine.open_session(1)
+    many = [f"shard-{number:02}" for number in range(model.SUMMARY_TAGS_MAX + 1)]
+    for service, instance, tags in (
+        ("a", "1", ["http", "blue"]),
+        ("a", "2", ["http", "green"]),
+        ("b", "1", ["http", "green"]),
+        ("c", "1", []),
+        ("d", "1", many[1:]),
+        ("d", "2", many[:1]),
+    ):
+        machine.apply(ServiceRegister(NS, service, 1, instance, tags=tags))
+    assert [summary.tags for summary in whole(model.summaries(machine, ServiceList(NS)))] == [
+        ["blue", "green", "http"],
+        ["green", "http"],
+        [],
+        many[:-1],
     ]
 
 

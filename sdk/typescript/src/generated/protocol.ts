@@ -2331,6 +2331,7 @@ export interface ServiceSummary {
   service: string;
   instances: number;
   statuses: Record<string, number>;
+  tags: string[];
 }
 
 export interface ServiceWatch {
