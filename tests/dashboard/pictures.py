@@ -25,6 +25,12 @@ SCREEN = {"width": 1280, "height": 900}
 PHONE = {"width": 360, "height": 760}
 ORDERS_EVERY_SECONDS = 0.02
 SERVICES = {"billing": 6, "ingest": 9, "mailer": 2, "search": 4}
+TAGS = {
+    "billing": ["http", "pci"],
+    "ingest": ["grpc", "batch"],
+    "mailer": ["smtp"],
+    "search": ["http", "canary"],
+}
 CHART_MS = 60_000
 """How long the charts of the Overview are given to fill."""
 FINDINGS_MS = 90_000
@@ -111,7 +117,7 @@ def shop(client: Client) -> Iterator[int]:
                         port=8080,
                         zone="ab"[number % 2],
                         version="4.2.0",
-                        tags=["http"],
+                        tags=TAGS[service],
                     )
                 )
                 if (service, number) == ("mailer", 1):

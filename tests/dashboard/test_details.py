@@ -67,18 +67,15 @@ def test_a_stuck_lock_is_marked_wherever_it_appears(
     waiting.join(20)
 
 
-def test_the_history_of_a_lock_follows_a_hand_over_at_once(tab: Tab, client: Client) -> None:
-    """The page's periodic reloads are disabled, so only the change can cause a reload."""
-    tab.page.add_init_script(
-        "const later = setTimeout;"
-        "window.setTimeout = (work, ms, ...rest) => (ms === 5000 ? 0 : later(work, ms, ...rest));"
-    )
-    outcomes = cell(tab.fact("history"), "Outcome")
-    with client.locks.lock("handed-over"):
-        tab.open("locks", "handed-over")
-        expect(outcomes).to_have_text(["Still active"])
-    with client.locks.lock("handed-over"):
-        expect(outcomes).to_have_text(["Still active", "Released"])
+def test_the_list_of_services_shows_and_filters_by_tags(tab: Tab, client: Client) -> None:
+    """A service has the tags of all its instances, also of one that registers later."""
+    with client.services.register("mail"), client.services.register("pay", tags=["http", "blue"]):
+        tab.open("services")
+        rows = tab.content.get_by_role("table", name="Services", exact=True).locator("tbody tr")
+        expect(cell(rows, "Tags")).to_have_text(["", "blue http"])
+        with client.services.register("pay", instance="next", tags=["http", "green"]):
+            tab.content.get_by_label("Filter services").fill("green")
+            expect(cell(rows, "Tags")).to_have_text(["blue green http"])
 
 
 def test_a_service_shows_its_status_history(

@@ -19,6 +19,10 @@ export interface Grant<H extends Holder> {
   waiting: number;
 }
 
+export function holdersOf<H extends Holder>(grant: Grant<H> | null | undefined): H[] {
+  return grant?.holder ? [grant.holder] : (grant?.shared?.holders ?? []);
+}
+
 /** How the grants of a domain are read and ended, and the texts of their page. */
 export interface Kind<Info, H extends Holder> {
   /** Any domain with holders, except those whose runs have pages of their own. */

@@ -1,6 +1,8 @@
 /** The current findings and the last hour's events, as the connected member reports them. */
 
 import type { ClusterEvent, ClusterFinding } from "coordinator-sdk/protocol";
+import { untrack } from "svelte";
+import { SvelteSet } from "svelte/reactivity";
 
 import { withoutTasks } from "../lib/holders";
 import { cluster } from "./cluster.svelte";
@@ -10,8 +12,14 @@ const POLL_MS = 5_000;
 const HOUR_MS = 3_600_000;
 
 class Health {
+  #reported = $state.raw<readonly ClusterFinding[]>([]);
+  /** The tests that the current page has passed to `hideResolved`. */
+  #resolvedTests = new SvelteSet<(finding: ClusterFinding) => boolean>();
+
   /** The worst first. */
-  findings = $state.raw<readonly ClusterFinding[]>([]);
+  readonly findings: readonly ClusterFinding[] = $derived(
+    this.#reported.filter((finding) => ![...this.#resolvedTests].some((isResolved) => isResolved(finding))),
+  );
   /** The newest first. */
   events = $state.raw<readonly ClusterEvent[]>([]);
   /** Start of the period that the events cover; 0 before the first answer. */
@@ -58,6 +66,20 @@ class Health {
     return this.on(panel).filter((finding) => subjectOf(finding).name === name);
   }
 
+  /** While the calling component exists, hide the findings of these kinds that its data shows to be resolved. */
+  hideResolved(kinds: string[], isResolved: (finding: ClusterFinding) => boolean): void {
+    const test = (finding: ClusterFinding) =>
+      kinds.includes(finding.kind) &&
+      finding.name !== "" &&
+      finding.namespace === place.namespace &&
+      !place.isPast &&
+      isResolved(finding);
+    $effect(() => {
+      untrack(() => this.#resolvedTests.add(test));
+      return () => this.#resolvedTests.delete(test);
+    });
+  }
+
   /** Poll the member. Fetches only new events, except after a reconnect: each member has its own. */
   async refresh(): Promise<void> {
     if (this.#isLoading || document.hidden || !cluster.isLive) return;
@@ -72,7 +94,7 @@ class Health {
       ]);
       const isLeaderless = wrong.findings.some(({ kind }) => kind === "no_leader");
       // The `no_leader` finding already names the missing members.
-      this.findings = wrong.findings
+      this.#reported = wrong.findings
         .filter(({ kind }) => !(isLeaderless && kind === "member_lost"))
         .map((finding) => escalated({ ...finding, found: withoutTasks(finding.found) }))
         .sort((a, b) => Number(b.level === "bad") - Number(a.level === "bad"));

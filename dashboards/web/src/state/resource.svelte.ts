@@ -43,6 +43,11 @@ export interface Options<T> {
   patch?: (value: T, keys: Uint8Array[]) => Promise<T> | undefined;
   /** Reload at this interval even without a change. */
   everyMs?: number;
+  /**
+   * For polled data: the live values on the same page that it must agree with, as plain JSON data.
+   * The data is reloaded when they change, so that the page does not contradict itself until the next poll.
+   */
+  follows?: () => unknown;
   /** Whether the data has no history: then the present is loaded even while the past is shown. */
   isLiveOnly?: boolean;
 }
@@ -54,6 +59,8 @@ export class Resource<T> {
   isFresh = $state(false);
   /** Reload now. */
   reload: () => void = () => undefined;
+  /** Reload as soon as the cooldown allows it and the tab is visible. */
+  invalidate: () => void = () => undefined;
 }
 
 type Request<K extends Harmless> = Omit<Params<K>, "namespace" | "revision"> &
@@ -121,6 +128,13 @@ export function resource<T>(options: Options<T>): Resource<T> {
       return isLive ? follow(result, options, rev) : undefined;
     });
   });
+  const followed = $derived(JSON.stringify(options.follows?.()));
+  let loadedFor = untrack(() => followed);
+  $effect(() => {
+    if (followed === loadedFor) return;
+    loadedFor = followed;
+    untrack(() => result.invalidate());
+  });
   return result;
 }
 
@@ -140,9 +154,9 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
   /** The keys that have changed since the value was loaded; undefined if some may be missing. */
   let changedKeys: Uint8Array[] | undefined;
 
-  function reloadSoon(): void {
+  function reloadSoon(pauseMs = DEBOUNCE_MS): void {
     if (isLoading) isDue = true;
-    else changeTimer ||= window.setTimeout(loadIfVisible, withCooldown(DEBOUNCE_MS));
+    else changeTimer ||= window.setTimeout(loadIfVisible, withCooldown(pauseMs));
   }
 
   function reloadAfter(pauseMs: number): void {
@@ -244,6 +258,8 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
 
   document.addEventListener("visibilitychange", onVisibilityChange);
   result.reload = () => void (isLoading ? (isDue = true) : load());
+  // The followed values are live data, whose changes have been debounced already.
+  result.invalidate = () => void (isStopped || reloadSoon(0));
   void load();
   return () => {
     isStopped = true;

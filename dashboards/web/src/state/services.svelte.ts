@@ -5,6 +5,7 @@ import type { Result } from "coordinator-sdk/connection";
 import { records, unpack } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
+import { hideResolvedOutages } from "./resolved";
 import { read, type Resource } from "./resource.svelte";
 
 type Summaries = Result<"services.list">;
@@ -14,7 +15,7 @@ const PATCHED_MAX = 100;
 
 /** To be called while a component is set up. */
 export function serviceSummaries(): Resource<Summaries> {
-  return read("services.list", undefined, {
+  const summaries = read("services.list", undefined, {
     scopes: () => [records(place.namespace, "services", "instance")],
     patch: (known, keys) => {
       // The key of an instance is: namespace, "services", "instance", service, ID.
@@ -22,6 +23,8 @@ export function serviceSummaries(): Resource<Summaries> {
       return names.size > PATCHED_MAX ? undefined : patched(known, names);
     },
   });
+  hideResolvedOutages((name) => summaries.value?.services.find(({ service }) => service === name)?.statuses);
+  return summaries;
 }
 
 async function patched(known: Summaries, names: Set<string>): Promise<Summaries> {

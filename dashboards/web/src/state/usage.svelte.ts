@@ -1,5 +1,6 @@
 /** Finds out which secondary primitives the selected namespace uses. */
 
+import { untrack } from "svelte";
 import { SvelteSet } from "svelte/reactivity";
 
 import { cluster } from "./cluster.svelte";
@@ -10,14 +11,27 @@ import { session } from "./session.svelte";
 
 const POLL_MS = 15_000;
 
+const seen = new SvelteSet<string>();
+
+function keyOf({ name }: Pick<Panel, "name">): string {
+  return JSON.stringify([session.user, place.namespace, name]);
+}
+
+/** Count the current page's primitive as used once the page shows an object, without waiting for the next poll. */
+export function markUsedWhen(showsObject: () => boolean): void {
+  const name = place.panel;
+  $effect(() => {
+    // Untracked, because after a change of the namespace the page briefly has the former one's objects.
+    if (showsObject()) untrack(() => place.isPast || seen.add(keyOf({ name })));
+  });
+}
+
 /**
  * Return a test for whether a page's primitive is unused; to be called while a component is set up.
  *
  * A primitive counts as used from its first sighting on, so that short-lived objects do not move the menu.
  */
 export function followUsage(): (panel: Panel) => boolean {
-  const seen = new SvelteSet<string>();
-  const keyOf = ({ name }: Panel) => JSON.stringify([session.user, place.namespace, name]);
   const isUnused = (panel: Panel) => Boolean(panel.isUsed) && !seen.has(keyOf(panel));
   const mayAsk = ({ needs }: Panel) => session.isKnown && (!needs || session.may(needs, "", place.namespace));
 

@@ -8,14 +8,21 @@
   import List from "./List.svelte";
   import type { Column } from "./table";
 
-  let { domain, name }: { domain: string; name: string } = $props();
+  interface Props {
+    domain: string;
+    name: string;
+    /** What the page shows of the item live. The history is reloaded when that changes. */
+    follows?: unknown;
+  }
+
+  let { domain, name, follows }: Props = $props();
 
   /** The number of changed records to load; one revision may change several. */
   const LIMIT = 50;
   const changes = read(
     "cluster.blame",
     () => ({ domain, name, limit: LIMIT, namespace: domain === "auth" ? "" : place.namespace }),
-    { everyMs: 5_000 },
+    { everyMs: 5_000, follows: () => follows },
   );
   const revisions = $derived.by(() => {
     const merged = new Map<number, BlameLine>();

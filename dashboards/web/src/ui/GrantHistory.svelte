@@ -1,7 +1,6 @@
 <!-- Past holders, newest first: how long each grant lasted and how it ended. -->
 <script lang="ts">
   import type { GrantDomain, PastGrant } from "coordinator-sdk/protocol";
-  import { untrack } from "svelte";
 
   import { span } from "../lib/format";
   import { holderName, ownerNote } from "../lib/holders";
@@ -23,14 +22,7 @@
 
   const STEP = 20;
   let limit = $state(STEP);
-  const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000 });
-  // svelte-ignore state_referenced_locally -- the first load needs no reload
-  let loadedFor = holders;
-  $effect(() => {
-    if (holders === loadedFor) return;
-    loadedFor = holders;
-    untrack(() => history.reload());
-  });
+  const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000, follows: () => holders });
 
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {

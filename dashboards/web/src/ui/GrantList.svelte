@@ -1,7 +1,8 @@
 <!-- All locks, semaphores or elections that are held, the longest queue first. -->
 <script lang="ts" generics="Info extends { name: string }, H extends Holder">
-  import type { Holder, Kind } from "../lib/grants";
+  import { holdersOf, type Holder, type Kind } from "../lib/grants";
   import { holderName } from "../lib/holders";
+  import { hideReleasedLocks } from "../state/resolved";
   import { read } from "../state/resource.svelte";
   import Listing from "./Listing.svelte";
   import type { Column } from "./table";
@@ -17,10 +18,12 @@
       .toSorted((a, b) => b.waiting - a.waiting || (a.name < b.name ? -1 : 1)),
   );
   const waiting = $derived(held.reduce((sum, grant) => sum + grant.waiting, 0));
+  hideReleasedLocks((name) =>
+    kind.domain === "locks" && answer.value ? holdersOf(held.find((grant) => grant.name === name)) : undefined,
+  );
 
   function wordsOf(info: Info): string[] {
-    const { holder, shared } = kind.grantOf(info);
-    return (holder ? [holder] : (shared?.holders ?? [])).flatMap((party) => [holderName(party), party.owner]);
+    return holdersOf(kind.grantOf(info)).flatMap((party) => [holderName(party), party.owner]);
   }
 </script>
 

@@ -4,11 +4,13 @@
   import type { GrantDomain } from "coordinator-sdk/protocol";
   import type { ComponentProps } from "svelte";
 
-  import type { Holder } from "../lib/grants";
+  import { holdersOf, type Holder } from "../lib/grants";
   import { records } from "../lib/systemkey";
   import { cluster } from "../state/cluster.svelte";
   import { place } from "../state/place.svelte";
+  import { hideReleasedLocks } from "../state/resolved";
   import { resource } from "../state/resource.svelte";
+  import { markUsedWhen } from "../state/usage.svelte";
   import Card from "./Card.svelte";
   import Detail from "./Detail.svelte";
   import Empty from "./Empty.svelte";
@@ -36,6 +38,10 @@
   const holders = $derived(
     [answer.value?.holder, ...(answer.value?.shared?.holders ?? [])].map((holder) => holder?.token).join(),
   );
+  hideReleasedLocks((lock) =>
+    kind.domain === "locks" && lock === name && answer.value !== undefined ? holdersOf(answer.value) : undefined,
+  );
+  markUsedWhen(() => Boolean(answer.value?.holder || answer.value?.shared?.taken));
 </script>
 
 <Detail domain={kind.domain} {name}>

@@ -5,6 +5,7 @@
   import { panelOf } from "../state/panels";
   import { href, place } from "../state/place.svelte";
   import type { Resource } from "../state/resource.svelte";
+  import { markUsedWhen } from "../state/usage.svelte";
   import Card from "./Card.svelte";
   import Detail from "./Detail.svelte";
   import Empty from "./Empty.svelte";
@@ -55,6 +56,7 @@
   const NAME: Column<T> = { title: "Name", kind: "name", value: ({ name }) => name };
   const title = $derived(panelOf(domain)!.title);
   const selected = $derived(place.name ? items.find(({ name }) => name === place.name) : undefined);
+  markUsedWhen(() => items.length > 0);
 </script>
 
 {#if selected}

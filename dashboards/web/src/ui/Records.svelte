@@ -39,7 +39,7 @@
   {#snippet detail({ name, ...fields })}
     <Detail {domain} {name}>
       <Card><Fields of={{ ...fields, namespace: "" }} /></Card>
-      <Card title="Change history"><Changes {domain} {name} /></Card>
+      <Card title="Change history"><Changes {domain} {name} follows={fields} /></Card>
     </Detail>
   {/snippet}
 </Listing>

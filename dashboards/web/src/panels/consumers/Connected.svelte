@@ -16,6 +16,11 @@
   const name = $derived(group.name);
   const answer = read("consumers.connected", () => ({ name }), { everyMs: 5_000 });
   const consumers = $derived(answer.value?.consumers ?? []);
+  // The request goes to all members, so it does not follow every change of the number of busy consumers.
+  const isTooShort = $derived(answer.value !== undefined && consumers.length < group.members);
+  $effect(() => {
+    if (isTooShort) answer.invalidate();
+  });
   const incomplete = $derived(answer.value?.incomplete.map((member) => cluster.memberName(member)).join(", "));
 
   const COLUMNS: Column<ConnectedConsumer>[] = [

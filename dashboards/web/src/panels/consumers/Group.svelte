@@ -37,7 +37,15 @@
     everyMs: POLL_MS,
     isLiveOnly: true,
   });
-  const oldest = read("consumers.oldest", () => ({ name }), { everyMs: POLL_MS });
+  // Every load adds a sample to the trend, so only a first topic is worth an early one.
+  const lacksTopic = $derived(positions.value?.positions.length === 0 && group.under_way + group.waiting + group.dead > 0);
+  $effect(() => {
+    if (lacksTopic) positions.invalidate();
+  });
+  const oldest = read("consumers.oldest", () => ({ name }), {
+    everyMs: POLL_MS,
+    follows: () => [group.under_way > 0, group.waiting > 0],
+  });
   const activity = read("consumers.activity", () => ({ name }), { everyMs: POLL_MS });
   const trend = $derived(trendOf(samples));
   const isBehind = $derived(problemsOf("consumers", name).some(({ kind }) => kind !== "dead_letters"));
@@ -128,7 +136,9 @@
       <Card title="Progress"><Positions of={positions} /></Card>
     </div>
   {/if}
-  <Card title="Change history"><Changes domain="consumers" {name} /></Card>
+  <Card title="Change history">
+    <Changes domain="consumers" {name} follows={[group.patterns, group.ack_within_ms, group.tries]} />
+  </Card>
 </Detail>
 {#if dialog === "settings"}
   <Settings {group} close={() => (dialog = "")} />

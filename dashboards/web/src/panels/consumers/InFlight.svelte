@@ -18,6 +18,7 @@
   const answer = resource({
     ask: () => cluster.client.call("consumers.in_flight", { namespace: place.namespace, name, limit: LOADED }),
     everyMs: POLL_MS,
+    follows: () => group.under_way,
     isLiveOnly: true,
   });
 

@@ -17,7 +17,10 @@
   let { group }: { group: ConsumerGroupInfo } = $props();
 
   const SHOWN = 50;
-  const answer = read("consumers.dead", () => ({ name: group.name, limit: SHOWN }), { everyMs: 5_000 });
+  const answer = read("consumers.dead", () => ({ name: group.name, limit: SHOWN }), {
+    everyMs: 5_000,
+    follows: () => group.dead,
+  });
   const attempt = new Attempt();
 
   let isDeleting = $state(false);

@@ -4,6 +4,7 @@
   import { records } from "../../lib/systemkey";
   import { plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
+  import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
   import { read, resource } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
@@ -23,6 +24,7 @@
   });
   const groups = $derived(answer.value?.groups ?? []);
   const dead = $derived(groups.reduce((sum, group) => sum + group.dead, 0));
+  health.hideResolved(["dead_letters"], ({ name }) => groups.some((group) => group.name === name && !group.dead));
   const listed = $derived(place.name || place.isPast ? [] : groups);
   /** These get their backlogs first. The choice must not depend on the backlogs themselves. */
   const preferred = $derived.by((): readonly ConsumerGroupInfo[] =>

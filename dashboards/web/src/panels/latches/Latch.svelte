@@ -33,7 +33,7 @@
     {/if}
   {/snippet}
   <Card title="Arrivals"><Arrivals {name} /></Card>
-  <Card title="Change history"><Changes domain="latches" {name} /></Card>
+  <Card title="Change history"><Changes domain="latches" {name} follows={latch} /></Card>
 </Detail>
 {#if isAsking}
   <Confirm title="Reset {name}?" verb="Reset latch" {name} act={reset} close={() => (isAsking = false)}>

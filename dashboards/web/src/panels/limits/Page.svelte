@@ -43,7 +43,7 @@
         {plural(burst, "unit")}.
       {/snippet}
       <Card title="Clients"><Clients {name} /></Card>
-      <Card title="Change history"><Changes domain="limits" {name} /></Card>
+      <Card title="Change history"><Changes domain="limits" {name} follows={[rateOf(limit), burst]} /></Card>
     </Detail>
   {/snippet}
 </Listing>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { count } from "../../lib/format";
   import { fullName } from "../../lib/holders";
+  import { hideReleasedLocks } from "../../state/resolved";
   import Summary from "./Summary.svelte";
   import { polled } from "./polled";
 
@@ -9,6 +10,11 @@
   const locks = $derived(
     (answer.value?.locks ?? []).filter(({ holder, shared }) => holder || shared).sort((a, b) => b.waiting - a.waiting),
   );
+  hideReleasedLocks((name) => {
+    if (!answer.value) return undefined;
+    const lock = locks.find((each) => each.name === name);
+    return lock?.shared ? lock.holders : lock?.holder ? [lock.holder] : [];
+  });
 </script>
 
 <Summary title="Locks" panel="locks" of={answer} items={locks} nameOf={({ name }) => name} total="held" empty="No locks are held.">

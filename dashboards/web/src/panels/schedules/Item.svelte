@@ -7,6 +7,7 @@
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
+  import { markUsedWhen } from "../../state/usage.svelte";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Confirm from "../../ui/Confirm.svelte";
@@ -22,6 +23,7 @@
   type Change = "run" | "pause" | "resume" | "remove";
 
   const schedule = read("schedules.get", () => ({ name }));
+  markUsedWhen(() => schedule.value !== undefined);
   const CHANGES: Record<Change, { title: string; verb: string; words: string; isDanger?: boolean }> = {
     run: {
       title: "Run",
@@ -125,7 +127,7 @@
       </Card>
     {/snippet}
   </Loaded>
-  <Card title="Change history"><Changes domain="schedules" {name} /></Card>
+  <Card title="Change history"><Changes domain="schedules" {name} follows={schedule.value} /></Card>
 </Detail>
 
 {#if change}

@@ -1,7 +1,6 @@
 <!-- The services whose last instance left in the last hour; hidden if there are none. -->
 <script lang="ts">
   import type { Result } from "coordinator-sdk/connection";
-  import { untrack } from "svelte";
 
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -11,16 +10,11 @@
   import Table from "../../ui/Table.svelte";
   import type { Column } from "../../ui/table";
 
-  /** The services that have instances. A change of their number reloads this list. */
+  /** The services that have instances. This list is reloaded when they change. */
   let { present }: { present: Set<string> } = $props();
 
-  const answer = read("services.departed", undefined, { everyMs: 10_000 });
+  const answer = read("services.departed", undefined, { everyMs: 10_000, follows: () => [...present] });
   const departed = $derived((answer.value?.services ?? []).filter(({ service }) => !present.has(service)));
-  const size = $derived(present.size);
-  $effect(() => {
-    void size;
-    untrack(() => answer.reload());
-  });
 
   const COLUMNS: Column<Result<"services.departed">["services"][number]>[] = [
     { title: "Name", kind: "name", value: ({ service }) => service },

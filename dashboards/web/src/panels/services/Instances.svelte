@@ -15,6 +15,7 @@
   import type { Column } from "../../ui/table";
   import Actions from "./Actions.svelte";
   import { rank, type Listed } from "./roster";
+  import Tags from "./Tags.svelte";
 
   interface Props {
     service: string;
@@ -25,7 +26,6 @@
 
   let { service, of, operate }: Props = $props();
 
-  const TAGS_SHOWN = 6;
   /** The most instances whose history one request returns. */
   const HISTORIES_MAX = 100;
   const status = $derived(place.filters.get("status") ?? "");
@@ -110,14 +110,7 @@
     <span data-fact="status-age">{history.is_since_exact ? "" : "at least "}<Since ms={history.since_ms} /></span>
   {:else}<span class="dim">–</span>{/if}
 {/snippet}
-{#snippet tags(instance: Instance)}
-  {@const all = tagsOf(instance)}
-  <span class="lines">
-    <span title={all.join(", ")}>
-      {#each all.slice(0, TAGS_SHOWN) as tag, at (at)}<span class="tag">{tag}</span>{" "}{/each}
-    </span>
-  </span>
-{/snippet}
+{#snippet tags(instance: Instance)}<Tags tags={tagsOf(instance)} />{/snippet}
 {#snippet actions(instance: Instance)}{#if operate}<Actions {instance} {operate} />{/if}{/snippet}
 
 <List

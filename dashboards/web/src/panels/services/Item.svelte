@@ -4,6 +4,7 @@
 
   import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
+  import { hideResolvedOutages } from "../../state/resolved";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { moment } from "../../state/times.svelte";
@@ -41,7 +42,9 @@
 
   const history = read("services.history", () => ({ service: name, instances: chosenId ? [chosenId] : [] }), {
     everyMs: 3_000,
+    follows: () => [all.length, all.reduce((newest, { revision }) => Math.max(newest, revision), 0)],
   });
+  hideResolvedOutages((service) => (service === name ? statuses : undefined));
 
   function isShown([field, value]: [string, unknown]): boolean {
     const isEmpty = typeof value === "object" ? !value || !Object.keys(value).length : !value;

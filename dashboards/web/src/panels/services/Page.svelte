@@ -15,6 +15,7 @@
   import type { Column } from "../../ui/table";
   import Departed from "./Departed.svelte";
   import StatusFilter from "./StatusFilter.svelte";
+  import Tags from "./Tags.svelte";
 
   const answer = serviceSummaries();
   const status = $derived(place.filters.get("status") ?? "");
@@ -37,10 +38,16 @@
       text: (service) => `${count(healthy(service))} of ${count(service.instances)}`,
       tone: (service) => (!healthy(service) ? "bad" : trouble(service) ? "warn" : ""),
     },
+    { title: "Tags", text: (service) => tagsOf(service).join(" "), cell: tags, isOptional: true },
   ];
 
   function statusText({ statuses }: ServiceSummary): string {
     return STATUSES.flatMap((name) => (statuses[name] ? `${count(statuses[name])} ${name}` : [])).join(" ");
+  }
+
+  /** Members before 0.9.0 send no tags. */
+  function tagsOf({ tags }: Partial<ServiceSummary>): string[] {
+    return tags ?? [];
   }
 
   /** The number of instances that discovery returns. */
@@ -50,6 +57,7 @@
 </script>
 
 {#snippet health({ statuses, instances }: ServiceSummary)}<Statuses {statuses} total={instances} />{/snippet}
+{#snippet tags(service: ServiceSummary)}<Tags tags={tagsOf(service)} />{/snippet}
 
 <Head title="Services">
   {#snippet summary()}

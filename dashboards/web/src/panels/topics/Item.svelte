@@ -73,7 +73,7 @@
     {#if mayPublish}{#key place.namespace}<Planned topic={name} />{/key}{/if}
     <Card title="Subscriptions on this member"><Subscriptions topic={name} /></Card>
   {/if}
-  <Card title="Change history"><Changes domain="topics" {name} /></Card>
+  <Card title="Change history"><Changes domain="topics" {name} follows={topic.value?.retention} /></Card>
 </Detail>
 {#if dialog === "keep" && topic.value}
   <Keep topic={topic.value} close={() => (dialog = "")} />
