@@ -3,6 +3,8 @@
 - ``web``: two FastAPI instances of the service ``orders``. They register, report their health,
   accept orders over HTTP and publish them to the topic ``orders.created``. On SIGTERM they
   drain before they exit.
+- ``backends``: simulated instances of the services ``payments`` and ``inventory``, one of
+  which fails its health check.
 - ``worker``: a pool of three processes, which share the orders as the consumer group
   ``settlement``. Each order is settled once, even if a worker crashes.
 - ``scheduler``: two processes, of which the leader reports the settled orders every second.

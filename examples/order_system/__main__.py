@@ -15,6 +15,7 @@ PARTS = {
     "viewer": "viewer",
     "orders-1": "web",
     "orders-2": "web",
+    "backends": "backends",
     "worker-1": "worker",
     "worker-2": "worker",
     "worker-3": "worker",

@@ -121,6 +121,25 @@ async def test_every_order_is_settled_exactly_once(whole_demo: Demo, client: Cli
     assert {*names, "test-last"} <= set(settled_ids)
 
 
+async def test_the_demo_has_three_tagged_services_and_one_unhealthy_instance(
+    whole_demo: Demo, client: Client
+) -> None:
+    """The first page of the dashboard has something of everything to show."""
+    expected = {
+        "inventory": {"passing": 2},
+        "orders": {"passing": 2},
+        "payments": {"passing": 2, "critical": 1},
+    }
+
+    async def is_complete() -> bool:
+        return {each.service: each.statuses for each in await client.services.list()} == expected
+
+    await ask_demo(whole_demo, "three services", is_complete)
+    assert all(each.tags for each in await client.services.list())
+    (unhealthy,) = await client.services.discover("payments", statuses=["critical"])
+    assert "card gateway" in unhealthy.status_reason
+
+
 def is_alive(pid: int) -> bool:
     try:
         os.kill(pid, 0)
@@ -155,7 +174,7 @@ async def test_the_demo_exits_cleanly_on_ctrl_c(whole_demo: Demo, client: Client
     assert demo.ends() == 0, demo.output
     pids = demo.pids
     assert all(statuses[-2:] == ["draining", "gone"] for statuses in shown.values()), shown
-    assert len(pids) == 11
+    assert len(pids) == 12
     assert [pid for pid in pids.values() if is_alive(pid)] == []
     assert demo.output.endswith("all parts stopped\n")
 
