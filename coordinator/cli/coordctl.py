@@ -131,7 +131,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if context and isinstance(error, UsageError):
             usage_line = context.flags.usage_line
             return _fail(str(error), error.status, words, _usage_hint(context), usage_line)
-        return _fail(str(error), error.status, words)
+        return _fail(str(error), error.status, words, error.hint)
     except ConnectFailed as error:
         return _fail(errors.message_of(error), BAD_CONNECTION, words)
     except (CoordinatorError, StorageError) as error:

@@ -49,11 +49,13 @@ class CommandError(Exception):
 
     Attributes:
         status: The exit code.
+        hint: Advice that is printed after the message, only on a terminal.
     """
 
-    def __init__(self, message: str, status: int = ERROR) -> None:
+    def __init__(self, message: str, status: int = ERROR, *, hint: str = "") -> None:
         super().__init__(message)
         self.status = status
+        self.hint = hint
 
 
 class UsageError(CommandError):

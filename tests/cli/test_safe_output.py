@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import logging
-import os
-import pty
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -19,7 +15,7 @@ from coordinator_sdk import Client, InvalidRequest
 from coordinator_sdk.discovery import split_url
 from coordinator_sdk.protocol.urls import mask_passwords
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.support.ctl import Ctl, environment
+from tests.support.ctl import Ctl
 
 CONTROLS = "\x1b\x07\x7f\x9b\u202e\u2066"
 PASSWORDS = [
@@ -51,21 +47,6 @@ def test_text_is_escaped_and_raw_data_is_exact(capsysbinary: pytest.CaptureFixtu
     assert capsysbinary.readouterr().out == bytes(range(256))
 
 
-def on_terminal(ctl: Ctl, *args: str) -> str:
-    """Run coordctl with a terminal as its output, and return what it has printed."""
-    ours, its = pty.openpty()
-    with subprocess.Popen(
-        ctl.command(*args), stdout=its, stderr=its, env=environment(ctl.endpoint)
-    ):
-        os.close(its)
-        printed = b""
-        with contextlib.suppress(OSError):  # Raised once the other side is closed.
-            while chunk := os.read(ours, 65536):
-                printed += chunk
-    os.close(ours)
-    return printed.decode()
-
-
 @pytest.mark.process
 @pytest.mark.slow
 def test_stored_controls_do_not_reach_a_terminal(server: CoordinatorProcess) -> None:
@@ -77,10 +58,10 @@ def test_stored_controls_do_not_reach_a_terminal(server: CoordinatorProcess) -> 
     assert not set(CONTROLS) & set(ctl.ok("config", "diff", "controls"))
     ctl.ok("config", "put", "controls", json.dumps({"text": "a\x85b\u2028c"}))
     assert '+  "text": "a\\u0085b\u2028c"\n' in ctl.ok("config", "diff", "controls")
-    printed = on_terminal(ctl, "get", "controls")
+    printed = ctl.on_terminal("get", "controls")
     assert "\\u009b" in printed
     assert not set(CONTROLS) & set(printed)
-    assert "cannot write a backup to a terminal" in on_terminal(ctl, "snapshot", "save", "-")
+    assert "cannot write a backup to a terminal" in ctl.on_terminal("snapshot", "save", "-")
 
 
 @pytest.mark.medium

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pty
 import signal
 import subprocess
 import sys
@@ -103,6 +104,20 @@ class Ctl:
         done = self.run(*args, stdin=stdin)
         assert (done.returncode, done.stderr) == (0, ""), (args, done)
         return done.stdout
+
+    def on_terminal(self, *args: str) -> str:
+        """Run coordctl with a terminal as its output, and return what it has printed."""
+        ours, its = pty.openpty()
+        with subprocess.Popen(
+            self.command(*args), stdout=its, stderr=its, env=environment(self.endpoint)
+        ):
+            os.close(its)
+            printed = b""
+            with contextlib.suppress(OSError):  # Raised once the other side is closed.
+                while chunk := os.read(ours, 65536):
+                    printed += chunk
+        os.close(ours)
+        return printed.decode()
 
     def start(self, *args: str) -> Running:
         """Run coordctl in the background; `end` stops the process."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output, prompt, tables
 from coordinator.cli.cluster import quota
+from coordinator.cli.domains.unknown_names import hinted
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.wire.quota_limits import allowance_of
 from coordinator_sdk import NotFound
@@ -82,7 +83,9 @@ async def show(context: Context) -> None:
     """Show a namespace; by default that of ``--namespace``."""
     words = context.arguments(0, 1)
     async with context.client() as client:
-        info = await client.namespaces.get(*words)
+        name = words[0] if words else client.namespace
+        async with hinted(context, client, "namespaces", name):
+            info = await client.namespaces.get(name)
     lines = [*map(output.clean, (f"namespace {info.name}: {_state(info)}", *_lines(info)))]
     if info.usage.kinds:
         rows = [

@@ -10,6 +10,7 @@ from coordinator.cli import output, tables
 from coordinator.cli.command import CommandSet, Context, reads, worker_flags
 from coordinator.cli.domains import listing, messages
 from coordinator.cli.domains.piped import header_variables, require_program, run_piped
+from coordinator.cli.domains.unknown_names import hinted
 from coordinator.cli.values import integer, pairs, seconds
 from coordinator_sdk.consumers._settings import DEFAULT_PREFETCH, DEFAULT_PREFETCH_BYTES
 from coordinator_sdk.errors import CoordinatorError, MessageLost, UnknownOperation
@@ -209,7 +210,7 @@ ls = listing.ls(
 async def show(context: Context) -> None:
     """Show the state of a group, and its backlog in each topic."""
     [name] = context.arguments(1, 1)
-    async with context.client() as client:
+    async with context.client() as client, hinted(context, client, "consumers", name):
         group = await client.consumers.get(name, **context.reading)
         positions = await client.consumers.positions(name)
         try:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
 from coordinator.cli.command import reads
+from coordinator.cli.domains.unknown_names import hinted
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -47,8 +48,8 @@ def show(domain: str, lines: Callable[[Any], Iterable[str]]) -> Run:
 
     async def run(context: Context) -> None:
         [name] = context.arguments(1, 1)
-        async with context.client() as client:
+        async with context.client() as client, hinted(context, client, domain, name):
             info = await getattr(client, domain).get(name, **context.reading)
-        output.answer(context, info, *map(output.clean, lines(info)))
+            output.answer(context, info, *map(output.clean, lines(info)))
 
     return run

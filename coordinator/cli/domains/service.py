@@ -11,6 +11,7 @@ from coordinator.cli import output, tables
 from coordinator.cli.child import SERVER_KILL_AFTER_SECONDS, Child
 from coordinator.cli.domains import listing
 from coordinator.cli.domains.check_command import run_check
+from coordinator.cli.domains.unknown_names import hinted
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, pairs, seconds
 from coordinator_sdk._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES
@@ -152,7 +153,7 @@ def _row(service: ServiceSummary) -> tuple[object, ...]:
 async def show(context: Context) -> None:
     """List the instances of a service."""
     [name] = context.arguments(1, 1)
-    async with context.client() as client:
+    async with context.client() as client, hinted(context, client, "services", name):
         instances = await client.services.discover(name, statuses=["*"], **context.reading)
         rows = [
             (
