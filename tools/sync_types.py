@@ -2,6 +2,19 @@
 
 That client's methods are derived from the asynchronous client at run time, which no editor can
 follow. This writes them out, with arguments and docstrings: ``python -m tools.sync_types``.
+
+For example, ``reply = blocking(signals.Question.reply)`` in a synchronous class becomes
+``def reply(self, ...) -> None`` with the docstring of the asynchronous method.
+
+`Stub` inspects each public class of the synchronous client, and writes three kinds of members:
+
+- Methods and properties, from their signatures. Annotations are copied as source text.
+- `Attribute` descriptors, as properties. Their docstrings come from the *asynchronous class*,
+  which is the class of the same name in the asynchronous client.
+- Parts of the client, such as ``client.locks``, as annotated attributes.
+
+Meanwhile it collects the imports and type variables that the annotations need, for the top of the
+file. Finally, ruff sorts the imports and formats the text.
 """
 
 from __future__ import annotations
@@ -23,18 +36,22 @@ from coordinator_sdk._blocking.wrappers import Attribute, Signal, without_await
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+
     from types import ModuleType
 
 SOURCE = Path(sync.__file__)
 STUB = SOURCE.with_suffix(".pyi")
 CLASS_MODULES = {
-    kind.__module__ for kind in (sync.Client, sync.Consumer, sync.LiveConfig, sync.Question)
+    cls.__module__ for cls in (sync.Client, sync.Consumer, sync.LiveConfig, sync.Question)
 }
 """The modules that define the synchronous client's classes."""
 HEAD = '"""The client without ``await``, as editors see it; written by `make fix`."""\n'
 DUNDERS = {"__enter__", "__iter__", "__next__", "__getitem__", "__bool__", "__call__"}
 """The special methods that users need. Not ``__init__``: most objects come from methods."""
-NAME = re.compile(r"(?<![\w.'\"])[A-Za-z_]\w*")
+IDENTIFIER = re.compile(r"(?<![\w.'\"])[A-Za-z_]\w*")
+"""A name in a signature, unless it follows a dot or begins a string."""
+ATTRIBUTE_ENTRY = re.compile(r"^    (\w+): (.*(?:\n {8}.*)*)", re.MULTILINE)
+"""One ``name: text`` of a docstring's "Attributes" section, with its continuation lines."""
 
 
 def render() -> str:
@@ -52,111 +69,135 @@ class Stub:
     """Builds the text of the stub."""
 
     def __init__(self) -> None:
-        classes: list[type] = [kind for kind in vars(sync).values() if inspect.isclass(kind)]
-        own = [kind for kind in classes if kind.__module__ in CLASS_MODULES]
-        self._classes = [Signal, *(kind for kind in own if not kind.__name__.startswith("_"))]
-        self._names = {kind.__name__ for kind in self._classes}
+        classes: list[type] = [cls for cls in vars(sync).values() if inspect.isclass(cls)]
+        own = [cls for cls in classes if cls.__module__ in CLASS_MODULES]
+        self._classes = [Signal, *(cls for cls in own if not cls.__name__.startswith("_"))]
+        self._names = {cls.__name__ for cls in self._classes}
         self._imports: set[str] = set()
         self._variables: dict[str, None] = {}
+        """The declarations of type variables, as an ordered set."""
 
     def text(self) -> str:
         """Return the whole file, before it is formatted."""
         tree = ast.parse(SOURCE.read_text(encoding="utf-8"))
         bodies = {node.name: node for node in tree.body if isinstance(node, ast.ClassDef)}
-        classes = [self._class(kind, bodies.get(kind.__name__)) for kind in self._classes]
+        classes = [self._class_text(cls, bodies.get(cls.__name__)) for cls in self._classes]
         public = f"__all__ = {sync.__all__!r}"
         text = "\n".join([HEAD, *sorted(self._imports), public, *self._variables, *classes])
         return text.replace("from coordinator_sdk.", "from .")
 
-    def _class(self, kind: type, body: ast.ClassDef | None) -> str:
+    def _class_text(self, cls: type, body: ast.ClassDef | None) -> str:
         """Write out a class, including the members of its private bases."""
-        bases = {base.__name__: base for base in kind.__bases__ if base.__name__ in self._names}
-        if issubclass(kind, dict):
-            bases = {named(base): dict for base in vars(kind)["__orig_bases__"]}
-        if variables := getattr(kind, "__parameters__", ()):
-            bases[f"Generic[{', '.join(map(self._variable, variables))}]"] = object
-            self._imports.add("from typing import Generic")
+        bases = self._public_bases(cls)
         inherited = {name for base in bases.values() for name in dir(base)}
-        members = [docstring(kind.__doc__), *self._assigned(kind, body)]
-        for name in dir(kind):
-            member = inspect.getattr_static(kind, name)
-            if name in inherited and name not in vars(kind):
+        members = [docstring(cls.__doc__), *self._parts(cls, body)]
+        for name in dir(cls):
+            member = inspect.getattr_static(cls, name)
+            if name in inherited and name not in vars(cls):
                 continue
-            if inspect.isclass(member):  # A part of the client, which `_assigned` has written.
+            if inspect.isclass(member):  # A part of the client, which `_parts` has written.
                 continue
             if name == "__exit__":
                 members.append("def __exit__(self, *exc: object) -> None: ...")
             elif name in DUNDERS or not name.startswith("_"):
-                members.append(self._member(kind, name, member))
-            elif name == "__init__" and kind is sync.Client:
-                members.append(self._member(kind, name, member))
-        return f"class {kind.__name__}({', '.join(bases)}):\n" + indented("\n".join(members))
+                members.append(self._member_text(cls, name, member))
+            elif name == "__init__" and cls is sync.Client:
+                members.append(self._member_text(cls, name, member))
+        return f"class {cls.__name__}({', '.join(bases)}):\n" + indented("\n".join(members))
 
-    def _assigned(self, kind: type, body: ast.ClassDef | None) -> Iterator[str]:
-        """Write out the attributes that ``__init__`` makes, each of them a wrapper."""
-        explained = attribute_docs(twin_of(kind))
-        for part, member in vars(kind).items():
+    def _public_bases(self, cls: type) -> dict[str, type]:
+        """Return the bases that the stub names, by their source text."""
+        bases = {base.__name__: base for base in cls.__bases__ if base.__name__ in self._names}
+        if issubclass(cls, dict):
+            bases = {type_text(base): dict for base in vars(cls)["__orig_bases__"]}
+        if variables := getattr(cls, "__parameters__", ()):
+            bases[f"Generic[{', '.join(map(self._declare_variable, variables))}]"] = object
+            self._imports.add("from typing import Generic")
+        return bases
+
+    def _parts(self, cls: type, body: ast.ClassDef | None) -> Iterator[str]:
+        """Write out the attributes that hold other wrappers, such as ``client.locks``.
+
+        Each is either declared as ``name = Class`` in the class, or created in a method. The
+        latter exist only on instances, so they are read from the source ``body``.
+        """
+        docs = attribute_docs(async_class_of(cls))
+        for part, member in vars(cls).items():
             if inspect.isclass(member):
-                yield f"{part}: {member.__name__}\n{docstring(explained.get(part))}"
+                yield f"{part}: {member.__name__}\n{docstring(docs.get(part))}"
         for node in ast.walk(body) if body else ():
-            match node:
+            match node:  # self.<name> = <class_name>(...)
                 case ast.Assign(
-                    [ast.Attribute(ast.Name("self"), name)], ast.Call(ast.Name(made_as))
+                    [ast.Attribute(ast.Name("self"), name)], ast.Call(ast.Name(class_name))
                 ):
                     if not name.startswith("_"):
-                        yield f"{name}: {made_as}\n{docstring(explained.get(name))}"
+                        yield f"{name}: {class_name}\n{docstring(docs.get(name))}"
 
-    def _member(self, kind: type, name: str, member: Any) -> str:
+    def _member_text(self, cls: type, name: str, member: Any) -> str:
         """Write out a method or a property."""
-        twin = twin_of(kind)
+        async_class = async_class_of(cls)
         if isinstance(member, Attribute):
-            same = getattr(twin, name, None)
-            text = same.__doc__ if isinstance(same, property) else attribute_docs(twin).get(name)
-            module, types = sync, f"(self) -> {named(member._kind)}"
+            same = getattr(async_class, name, None)
+            text = (
+                same.__doc__
+                if isinstance(same, property)
+                else attribute_docs(async_class).get(name)
+            )
+            module, signature = sync, f"(self) -> {type_text(member._kind)}"
             self._import(member._kind)
         else:
             function: Callable[..., Any] = getattr(member, "fget", member)
             module, text = sys.modules[inspect.unwrap(function).__module__], function.__doc__
-            types = signature_of(function)
-        for variable, argument in (type_arguments(twin) | type_arguments(kind)).items():
-            if re.search(rf"\b{variable}\b", types):
-                types = re.sub(rf"\b{variable}\b", named(argument), types)
+            signature = signature_of(function)
+        signature = self._specialized(signature, type_arguments(async_class) | type_arguments(cls))
+        signature = self._with_imports(cls, module, signature)
+        decorator = "@property\n" if isinstance(member, Attribute | property) else ""
+        return f"{decorator}def {name}{signature}:\n{indented(docstring(text))}"
+
+    def _specialized(self, signature: str, arguments: dict[str, Any]) -> str:
+        """Replace the type variables of generic bases, such as ``InfoT`` by ``LockInfo``."""
+        for variable, argument in arguments.items():
+            if re.search(rf"\b{variable}\b", signature):
+                signature = re.sub(rf"\b{variable}\b", type_text(argument), signature)
                 self._import(argument)
-        head = "@property\n" if isinstance(member, Attribute | property) else ""
-        types = self._resolved(kind, module, types)
-        return f"{head}def {name}{types}:\n{indented(docstring(text))}"
+        return signature
 
-    def _import(self, kind: Any) -> None:
+    def _import(self, annotation: Any) -> None:
         """Import a type, and those that it is made of."""
-        for part in get_args(kind):
+        for part in get_args(annotation):
             self._import(part)
-        if isinstance(kind, type) and kind.__name__ not in self._names | set(vars(builtins)):
-            self._imports.add(f"from {kind.__module__} import {kind.__name__}")
+        if isinstance(annotation, type) and annotation.__name__ not in self._names | set(
+            vars(builtins)
+        ):
+            self._imports.add(f"from {annotation.__module__} import {annotation.__name__}")
 
-    def _resolved(self, kind: type, module: ModuleType, types: str) -> str:
-        """Import the names in a signature; return it, with shadowed builtins qualified."""
+    def _with_imports(self, cls: type, module: ModuleType, signature: str) -> str:
+        """Add the imports that a signature from ``module`` needs, and return it for the stub."""
         imports = imports_of(module)
-        for name in set(NAME.findall(types)) - self._names:
+        for name in set(IDENTIFIER.findall(signature)) - self._names:
             variable = vars(module).get(name)
             if name in imports:
                 self._imports.add(imports[name])
             elif hasattr(builtins, name):
-                if hasattr(kind, name):  # a method `list` hides the type of that name
-                    types = re.sub(rf"(?<![\w.]){name}(?=\[)", f"builtins.{name}", types)
+                if hasattr(cls, name):  # a method `list` hides the type of that name
+                    signature = re.sub(rf"(?<![\w.]){name}(?=\[)", f"builtins.{name}", signature)
                     self._imports.add("import builtins")
             elif isinstance(variable, TypeVar):
-                self._variable(variable)
+                self._declare_variable(variable)
                 if isinstance(variable.__bound__, ForwardRef):
-                    self._resolved(kind, module, variable.__bound__.__forward_arg__)
+                    self._with_imports(cls, module, variable.__bound__.__forward_arg__)
             elif variable is not None:
                 self._imports.add(f"from {module.__name__} import {name}")
-        return types
+        return signature
 
-    def _variable(self, variable: TypeVar) -> str:
-        """Write out a type variable; returns its name."""
+    def _declare_variable(self, variable: TypeVar) -> str:
+        """Add the declaration of a type variable, and return its name."""
         name, bound = variable.__name__, variable.__bound__
-        bound = bound.__forward_arg__ if isinstance(bound, ForwardRef) else bound and named(bound)
-        bounded = f", bound={bound}" if bound else ""
+        bounded = ""
+        if isinstance(bound, ForwardRef):
+            bounded = f", bound={bound.__forward_arg__}"
+        elif bound is not None:
+            bounded = f", bound={type_text(bound)}"
         self._imports.add("from typing import TypeVar")
         self._variables[f"{name} = TypeVar({name!r}{bounded})"] = None
         return name
@@ -179,16 +220,16 @@ def imports_of(module: ModuleType) -> dict[str, str]:
     return imports
 
 
-def twin_of(kind: type) -> type | None:
-    """Return the asynchronous class of the same name."""
+def async_class_of(cls: type) -> type | None:
+    """Return the class of the same name, from the SDK modules that the wrappers import."""
     modules = [
         module
         for home in sorted(CLASS_MODULES)
         for module in vars(sys.modules[home]).values()
         if inspect.ismodule(module) and module.__name__.startswith(f"{sync.__package__}.")
     ]
-    twins = (vars(module).get(kind.__name__) for module in modules)
-    return next((twin for twin in twins if inspect.isclass(twin)), None)
+    namesakes = (vars(module).get(cls.__name__) for module in modules)
+    return next(filter(inspect.isclass, namesakes), None)
 
 
 def type_arguments(owner: type | None) -> dict[str, Any]:
@@ -201,7 +242,7 @@ def type_arguments(owner: type | None) -> dict[str, Any]:
             names = [variable.__name__ for variable in variables]
             given = dict(zip(names, get_args(base), strict=False))
             arguments |= type_arguments(origin)
-            arguments |= {name: kind for name, kind in given.items() if type(kind) is not TypeVar}
+            arguments |= {name: arg for name, arg in given.items() if type(arg) is not TypeVar}
     return arguments
 
 
@@ -210,7 +251,7 @@ def attribute_docs(owner: type | None) -> dict[str, str]:
     docs: dict[str, str] = {}
     for base in owner.__mro__ if owner else ():
         _, _, section = inspect.cleandoc(vars(base).get("__doc__") or "").partition("Attributes:\n")
-        for name, text in re.findall(r"^    (\w+): (.*(?:\n {8}.*)*)", section, re.MULTILINE):
+        for name, text in ATTRIBUTE_ENTRY.findall(section):
             docs.setdefault(name, without_await(textwrap.fill(" ".join(text.split()), 88)))
     return docs
 
@@ -237,11 +278,11 @@ def signature_of(function: Callable[..., Any]) -> str:
     return str(signature.replace(parameters=parameters, return_annotation=result))
 
 
-def named(kind: Any) -> str:
+def type_text(annotation: Any) -> str:
     """Return a type as source text."""
-    if isinstance(kind, type) and not get_args(kind):
-        return kind.__name__
-    return re.sub(r"\b(\w+\.)+(?=\w)", "", repr(kind))
+    if isinstance(annotation, type) and not get_args(annotation):
+        return annotation.__name__
+    return re.sub(r"\b(\w+\.)+(?=\w)", "", repr(annotation))
 
 
 def docstring(text: str | None) -> str:
@@ -249,8 +290,9 @@ def docstring(text: str | None) -> str:
     if not text:
         return "..."
     text = inspect.cleandoc(text)
-    mark, end = "r" if "\\" in text else "", "\n" if "\n" in text else ""
-    return f'{mark}"""{text}{end}"""'
+    prefix = "r" if "\\" in text else ""
+    end = "\n" if "\n" in text else ""
+    return f'{prefix}"""{text}{end}"""'
 
 
 def indented(text: str) -> str:

@@ -1,4 +1,12 @@
-"""On a large store, no read request blocks the event loop for other clients."""
+"""On a large store, no request blocks the event loop for other clients.
+
+A *turn* is one iteration of the event loop. Instead of measuring time, these tests count the
+records that a member reads in one turn (`CountedRecords`, `ReadsPerTurn`).
+
+The fixture `large` fills a member with thousands of every kind of object. The requests are built
+from the table of operations, so a new operation is covered automatically. If it has a required
+field that no other request has, add a value for it to `READ_FIELDS` or `CHANGE_FIELDS`.
+"""
 
 from __future__ import annotations
 
@@ -42,15 +50,21 @@ from tests.domains.small_node import Small, TestedConnection, turns
 pytestmark = pytest.mark.medium
 
 NS, SESSION, LEASE = "default", 1, 7
-NAME, PART, WIDE = "n00000", "p00000", "wide"
+NAME = "n00000"
+"""The first of many small objects of each kind, which are named n00000, n00001 and so on."""
+WIDE = "wide"
+"""One large service, topic and consumer group, with thousands of instances or messages."""
+INSTANCE = "p00000"
+"""The first instance of the large service."""
 PAGE_ITEMS = 1500
 COUNT = 3100
-"""How many there are of everything."""
+"""The number of objects of each kind. It exceeds `RECORDS_MAX`, so that a full scan fails."""
 RECORDS_MAX = 3000
 """How many records may be read before others get their turn."""
 TURNS_MAX = 2000
+"""How many turns a test waits for one answer."""
 
-VALUES: dict[str, Any] = {
+READ_FIELDS: dict[str, Any] = {
     "namespace": NS,
     "session": SESSION,
     "lease": LEASE,
@@ -63,13 +77,13 @@ VALUES: dict[str, Any] = {
     "question": "1",
     "domain": "locks",
 }
-"""What the required fields of requests are filled with; whatever names an object has its name."""
-CHANGED: dict[str, Any] = {
+"""Values for the required fields of reads, except for those in `NAME_FIELDS`."""
+CHANGE_FIELDS: dict[str, Any] = {
     "burst": 5,
     "count": 9,
     "every": "2h",
     "id": "later",
-    "instance": PART,
+    "instance": INSTANCE,
     "limit": 3,
     "member": 1,
     "messages": [MessageDraft(NAME, b"x")],
@@ -85,12 +99,15 @@ CHANGED: dict[str, Any] = {
     "txn": Txn(),
     "value": b"x",
 }
-"""The same for what requests change; numbers are 1."""
-NAMED_BY = ("name", "service", "topic", "pattern")
-OF_THE_MEMBER = ("cluster", "auth", "maintenance")
-"""Parts of the protocol whose requests read no records, but for `MORE`."""
+"""Further values for the required fields of changes. Integers that are not listed here are 1."""
+NAME_FIELDS = ("name", "service", "topic", "pattern")
+"""The fields that name the object of a request."""
+MEMBER_MODULES = ("cluster", "auth", "maintenance")
+"""Protocol modules whose requests read no records, except for those in `SPECIAL_READS`."""
+REJECT_ALL = [GivenBack(number, is_dead=True) for number in range(TAKE_MAX)]
+"""Turns every message of a batch into a dead letter."""
 ALL_KEYS = (b"k", b"l")
-MORE: list[Struct] = [
+SPECIAL_READS: list[Struct] = [
     Range(*ALL_KEYS),
     Range(*ALL_KEYS, count_only=True),
     Range(*ALL_KEYS, limit=1, sort_order=SortOrder.DESCEND),
@@ -103,10 +120,11 @@ MORE: list[Struct] = [
     audit.Blame(domain="services", namespace=NS, name=WIDE),
     maintenance.HashKeys(),
 ]
+"""The reads that are expensive only with particular arguments, and so cannot be generated."""
 
 
 class CountedRecords(dict[bytes, Any]):
-    """The live records of a space, which count how many are read."""
+    """Replaces the live records of a key space, and counts lookups in a shared counter."""
 
     read = 0
 
@@ -119,8 +137,8 @@ class CountedRecords(dict[bytes, Any]):
         return super().get(key, default)
 
 
-class Stalls:
-    """Notes the most records that were read between two turns of the event loop."""
+class ReadsPerTurn:
+    """Measures the most records that were read between two turns of the event loop."""
 
     def __init__(self) -> None:
         self.most = CountedRecords.read = 0
@@ -132,14 +150,17 @@ class Stalls:
         self._handle = asyncio.get_running_loop().call_soon(self._turn)
 
     def stop(self) -> int:
-        """Give the number."""
+        """Stop measuring, and return the most records that were read in one turn."""
         self._turn()
         self._handle.cancel()
         return self.most
 
 
 def copy_records(small: Small, text: str) -> None:
-    """Copy all system records of something, under many other names."""
+    """Make `COUNT` objects out of each whose name is ``text``, by copying its system records.
+
+    This is much faster than executing a command for each copy.
+    """
     keyspace, name = small.node.keyspace, text.encode()
     stored = [record for key, record in keyspace.stores[SYSTEM].live.items() if name in key]
     assert stored
@@ -160,14 +181,9 @@ def take_wide(small: Small) -> Any:
     return taken
 
 
-@pytest.fixture(scope="module")
-def large() -> Small:
-    """Return a member with thousands of everything, which one session holds."""
-    small = Small()
+def add_many_small_objects(small: Small) -> None:
+    """Add `COUNT` objects of each kind; a consumer group has a dead letter and a taken message."""
     execute = small.node.execute
-    small.node.open_session(SESSION)
-    for lease in range(LEASE, LEASE + COUNT):
-        execute(LeaseGrant(60_000, lease))
     grant = NS, NAME, SESSION, "owner"
     for body in (
         LockAcquire(*grant),
@@ -184,43 +200,66 @@ def large() -> Small:
         ServiceRegister(NS, NAME, SESSION, "first"),
     ):
         execute(body)
-    rejected = [GivenBack(number, is_dead=True) for number in range(TAKE_MAX)]
     taken = execute(MessageTake(NS, NAME, SESSION))
-    execute(MessageSettle(NS, NAME, SESSION, taken.token, back=rejected))
+    execute(MessageSettle(NS, NAME, SESSION, taken.token, back=REJECT_ALL))
     execute(TopicPublish(NS, NAME, b"in flight"))
     execute(MessageTake(NS, NAME, SESSION))
     copy_records(small, NAME)
-    execute(ServiceRegister(NS, WIDE, SESSION, PART))
-    copy_records(small, PART)
+
+
+def add_large_objects(small: Small) -> None:
+    """Add the large service, topic and group; thousands of messages are dead, or in flight."""
+    execute = small.node.execute
+    execute(ServiceRegister(NS, WIDE, SESSION, INSTANCE))
+    copy_records(small, INSTANCE)
     for _ in range(2 * COUNT):
         execute(TopicPublish(NS, WIDE, b"x"))
     execute(ConsumerGroupSet(NS, WIDE, ">"))
     for _ in range(COUNT // TAKE_MAX):
         taken = take_wide(small)
-        execute(MessageSettle(NS, WIDE, SESSION, taken.token, back=rejected))
+        execute(MessageSettle(NS, WIDE, SESSION, taken.token, back=REJECT_ALL))
     for _ in range(COUNT // TAKE_MAX):
         take_wide(small)
-    for number in range(COUNT):
-        execute(TopicPublish(f"team{number}", NAME, b"x"))
+
+
+def add_keys(small: Small) -> None:
+    """Add `COUNT` keys on one lease, whose values sort differently from the keys."""
     txn = small.node.keyspace.begin()
     for number in range(COUNT):
         txn.put(USER, b"k%05d" % number, b"%05d" % (-number % COUNT), LEASE)
     small.node.hub.publish(txn.revision, txn.commit().events)
+
+
+@pytest.fixture(scope="module")
+def large() -> Small:
+    """Return a member with thousands of everything, which one session holds."""
+    small = Small()
+    small.node.open_session(SESSION)
+    for lease in range(LEASE, LEASE + COUNT):
+        small.node.execute(LeaseGrant(60_000, lease))
+    add_many_small_objects(small)
+    add_large_objects(small)
+    for number in range(COUNT):  # Each of these creates a namespace.
+        small.node.execute(TopicPublish(f"team{number}", NAME, b"x"))
+    add_keys(small)
     for store in small.node.keyspace.stores:
         store.live = CountedRecords(store.live)
     return small
 
 
-def requests(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
+def all_reads(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
     """Build every request that reads records, for one thing among many and for a large one."""
-    yield from MORE
+    yield from SPECIAL_READS
     for kind, operation in operations.items():
-        part = kind.__module__.rpartition(".")[2]
-        if isinstance(operation, Change) or part in (*OF_THE_MEMBER, "kv", "audit"):
+        module = kind.__module__.rpartition(".")[2]
+        if isinstance(operation, Change) or module in (*MEMBER_MODULES, "kv", "audit"):
             continue
         fields = [field for field in msgspec.structs.fields(kind) if field.required]
-        for name in (NAME, WIDE) if {f.name for f in fields} & {*NAMED_BY} else (NAME,):
-            yield kind(**{f.name: name if f.name in NAMED_BY else VALUES[f.name] for f in fields})
+        names_an_object = any(field.name in NAME_FIELDS for field in fields)
+        for name in (NAME, WIDE) if names_an_object else (NAME,):
+            yield kind(
+                **{f.name: name if f.name in NAME_FIELDS else READ_FIELDS[f.name] for f in fields}
+            )
     yield TopicSubscribe(NS, ">", "earliest")
 
 
@@ -241,39 +280,40 @@ async def answered(connection: TestedConnection, body: Struct) -> int:
 async def test_large_reads_yield_to_other_requests(large: Small) -> None:
     """No request reads more than a few thousand records before others get their turn."""
     dispatcher = large.app().state.dispatcher
-    slow: dict[str, int] = {}
+    too_many_reads: dict[str, int] = {}
     refused: dict[str, Exception] = {}
-    listed = {
+    longest_list = {
         kind: 0 for kind, served in dispatcher.operations.items() if type(served) is ListQuery
     }
-    for body in requests(dispatcher.operations):
+    for body in all_reads(dispatcher.operations):
         connection = TestedConnection(large.node, dispatcher.table)
-        stalls = Stalls()
+        meter = ReadsPerTurn()
         id = await answered(connection, body)
-        most = stalls.stop()
+        most = meter.stop()
         if most > RECORDS_MAX:
-            slow[repr(body)] = most
+            too_many_reads[repr(body)] = most
         if id in connection.failures:
             refused[repr(body)] = connection.failures[id]
-        elif type(body) in listed:
+        elif type(body) in longest_list:
             result = connection.answers[id][1]
             lists = [value for value in msgspec.structs.astuple(result) if isinstance(value, list)]
-            listed[type(body)] = max(listed[type(body)], *map(len, lists))
+            longest_list[type(body)] = max(longest_list[type(body)], *map(len, lists))
         connection.end()
-    assert not slow
+    assert not too_many_reads
     assert all(isinstance(error, NotApplied) for error in refused.values()), refused
-    assert min(listed.values()) >= 1, listed
-    assert sum(length >= COUNT for length in listed.values()) >= len(listed) - 1, listed
+    # The store was large enough: every listing has items, and all but one have thousands.
+    assert min(longest_list.values()) >= 1, longest_list
+    assert sum(length < COUNT for length in longest_list.values()) <= 1, longest_list
 
 
 async def test_catching_up_subscribers_share_one_read_budget(large: Small) -> None:
     """Many simultaneous subscribers to everything read no more per turn than one of them alone."""
     connection = TestedConnection(large.node, large.app().state.dispatcher.table)
-    stalls = Stalls()
+    meter = ReadsPerTurn()
     for _ in range(8):
         connection.send_request(TopicSubscribe(NS, ">", "earliest"))
     await turns(60)
-    assert 0 < stalls.stop() <= RECORDS_MAX
+    assert 0 < meter.stop() <= RECORDS_MAX
     connection.end()
     await turns()  # What waits for its turn belongs to this event loop.
 
@@ -281,7 +321,7 @@ async def test_catching_up_subscribers_share_one_read_budget(large: Small) -> No
 async def test_a_cancelled_stream_sends_no_more_items(large: Small) -> None:
     """A client that cancels a stream gets none of its items any more, however long they are."""
     connection = TestedConnection(large.node, large.app().state.dispatcher.table)
-    began = 0
+    snapshots = 0
     for wait in range(2, 32, 3):
         id = connection.send_request(ServiceWatch(NS, WIDE))
         await turns(wait)
@@ -289,15 +329,16 @@ async def test_a_cancelled_stream_sends_no_more_items(large: Small) -> None:
         connection.cancel_stream(id)
         await turns(30)
         assert len(connection.raw.get(id, [])) == items, wait
-        began += items
-    assert 0 < began < 10
+        snapshots += items
+    # Some streams were cancelled before their snapshot, and some after it.
+    assert 0 < snapshots < 10
 
 
 async def test_the_pages_of_a_listing_add_up_to_all_of_it(large: Small) -> None:
     """Every listing returns pages of the requested size, which together are the full list."""
     dispatcher = large.app().state.dispatcher
     connection = TestedConnection(large.node, dispatcher.table)
-    for body in requests(dispatcher.operations):
+    for body in all_reads(dispatcher.operations):
         if type(dispatcher.operations[type(body)]) is not ListQuery:
             continue
         whole = connection.answers[await answered(connection, body)][1]
@@ -318,7 +359,8 @@ async def test_the_pages_of_a_listing_add_up_to_all_of_it(large: Small) -> None:
 
 async def test_long_reads_take_turns() -> None:
     """Of any number of long reads, one advances per loop turn and few are in progress."""
-    shared, steps = Turns(), list[tuple[int, int]]()
+    shared = Turns()
+    steps: list[tuple[int, int]] = []  # The turn and the reader of each step.
     clock = 0
 
     async def read(name: int) -> None:
@@ -335,20 +377,21 @@ async def test_long_reads_take_turns() -> None:
         await asyncio.sleep(0)
     assert len({at for at, _ in steps}) == len(steps) == 3 * (READERS_MAX + 1)
     for place in range(len(steps)):
-        begun, ends = ({name for _, name in part} for part in (steps[: place + 1], steps[place:]))
-        assert len(begun & ends) <= READERS_MAX
+        begun = {name for _, name in steps[: place + 1]}
+        unfinished = {name for _, name in steps[place:]}
+        assert len(begun & unfinished) <= READERS_MAX
 
 
-def changes(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
+def all_changes(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
     """Build every request that changes records, for one thing among many and for a large one."""
     for kind, operation in operations.items():
-        part = kind.__module__.rpartition(".")[2]
-        if isinstance(operation, Change) and part not in (*OF_THE_MEMBER, "kv", "sessions"):
+        module = kind.__module__.rpartition(".")[2]
+        if isinstance(operation, Change) and module not in (*MEMBER_MODULES, "kv", "sessions"):
             for name in (NAME, WIDE):
                 fields = [field for field in msgspec.structs.fields(kind) if field.required]
                 numbers = {field.name: 1 for field in fields if field.type is int}
-                known = VALUES | numbers | CHANGED
-                values = {f.name: name if f.name in NAMED_BY else known[f.name] for f in fields}
+                known = READ_FIELDS | numbers | CHANGE_FIELDS
+                values = {f.name: name if f.name in NAME_FIELDS else known[f.name] for f in fields}
                 yield kind(**values or {"prefix": name})  # A quota has no required field.
 
 
@@ -356,7 +399,7 @@ async def test_applying_an_entry_reads_a_bounded_number_of_records(large: Small)
     """Applying any entry reads at most a few thousand records."""
     most: dict[str, int] = {}
     refusals = 0
-    bodies = changes(large.app().state.dispatcher.operations)
+    bodies = all_changes(large.app().state.dispatcher.operations)
     # The removal of the namespace comes last, because it refuses all others.
     for body in sorted(bodies, key=lambda each: isinstance(each, NamespaceRemove)):
         CountedRecords.read = 0
@@ -366,4 +409,4 @@ async def test_applying_an_entry_reads_a_bounded_number_of_records(large: Small)
             refusals += 1
         most[repr(body)] = CountedRecords.read
     assert {body: read for body, read in most.items() if read > RECORDS_MAX} == {}
-    assert refusals < len(most) / 2
+    assert refusals < len(most) / 2  # Most requests were valid, and so did their work.

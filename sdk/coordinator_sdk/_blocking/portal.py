@@ -1,7 +1,22 @@
-"""Connect ordinary threads to an asynchronous client; handles forks and interpreter exit.
+"""Lets ordinary threads call an asynchronous client, across forks and until the process exits.
 
-Locks can be released in ``atexit`` handlers and ``__del__`` methods until the interpreter begins to
-shut down. A client that is garbage collected while open is closed, with a `ResourceWarning`.
+Each synchronous client has one `Portal`, which goes through these stages:
+
+1. **Created.** There is no thread yet, so the program can still fork safely. Calls that do not
+   block run in the caller's thread (`Portal.run_now`).
+2. **Running.** The first call that blocks starts a thread with an event loop (`Background`), and
+   connects. From then on, every call runs in that loop while its caller waits (`Portal.run`).
+3. **Closed**, by `Portal.close`, by garbage collection (with a `ResourceWarning`), or when the
+   process exits (`_close_all`). Until the interpreter begins to shut down, ``atexit`` handlers
+   and ``__del__`` methods can still release locks.
+
+A forked child inherits the portal, but not its thread. The child's first call therefore gives the
+portal a new client (`Portal.renew_after_fork`). Handlers and schedules must run in only one of the
+two processes:
+
+- If the parent had not connected, the child registers them with its new client.
+- Otherwise they stay with the parent. The exception is a worker of a preforking server that calls
+  ``connect()``, which takes them over (see `prefork`).
 
 If a signal handler raises an exception, an interrupted ``acquire()`` or ``open()`` acquires
 nothing, an interrupted ``release()`` completes in the background, and an interrupted watch or
@@ -51,13 +66,13 @@ unregister sockets from the selector that both processes share."""
 class Portal:
     """Lets any thread call an asynchronous client that runs in a background thread.
 
-    In a forked child it creates a new client for the child.
-
     Attributes:
         client: The asynchronous client of this process.
         is_connected: Whether the client was connected, in this process or before it was forked.
         is_closed: Whether it has been closed.
         is_entered: Whether a ``with`` will close it.
+        generation: Identifies the process that `client` belongs to; a forked child has another.
+        registrations: A function for each handler and schedule, which registers it with a client.
     """
 
     _background: Background | None = None
@@ -69,19 +84,24 @@ class Portal:
         self.is_entered = False
         self.generation = PROCESS.generation
         self.registrations: list[Callable[[Client], object]] = []
-        """Functions that register schedules and handlers, for a child forked before connecting."""
         self._make = make
         self._has_connected_here = False
+        """Whether the client has connected in this very process."""
         self._was_connect_called = False
+        """Whether the program has called `connect`, instead of leaving that to its first call."""
         self._takeover: Takeover | None = None
+        """The channel through which a forked worker claims the registrations from its parent."""
         self._left_to_parent: list[Callable[[Client], object]] = []
+        """In a forked child, the registrations that the parent was running at the fork."""
+
+    # ------------------------------------------------------------- the thread
 
     def renew_after_fork(self) -> None:
         """Replace the client with a new one like it, if this process has been forked."""
         if self.generation == PROCESS.generation:
             return
         with PROCESS.lock_of(self):
-            if self.generation == PROCESS.generation:
+            if self.generation == PROCESS.generation:  # Another thread was first.
                 return
             if self._background is not None:
                 _inherited.append((self.client, self._background))
@@ -137,14 +157,18 @@ class Portal:
                 raise ClientClosed(f"cannot start the client's thread: {error}") from None
             raise
 
-    def connect(self) -> None:
-        """Connect the client, in this process and in its children.
+    # ------------------------------------------------------------- connecting
 
-        A ``with`` takes over no functions, because its child may be a short-lived helper.
+    def connect(self) -> None:
+        """Connect the client; children that are forked later connect on their first call.
+
+        In a forked worker, this also takes over the parent's handlers and schedules. Entering a
+        ``with`` does not, because a child that uses one may be a short-lived helper.
         """
         background = self.background()
         background.run(self.client.connect)
-        takeover, self._takeover, self._was_connect_called = self._takeover, None, True
+        takeover, self._takeover = self._takeover, None
+        self._was_connect_called = True
         if takeover and self._left_to_parent and not self.is_entered and takeover.claim():
             for register in self._left_to_parent:
                 self.run_now(partial(register, self.client))
@@ -155,13 +179,15 @@ class Portal:
         """Connect the client of a forked child, if its parent had connected."""
         self.renew_after_fork()
         if self.is_connected and not (self._has_connected_here or self.is_closed):
-            self._reach()
+            self._connect_implicitly()
 
-    def _reach(self) -> None:
+    def _connect_implicitly(self) -> None:
+        """Connect for a call that needs the cluster; unlike `connect`, this takes nothing over."""
         self.background().run(self.client._reach)
         self._on_connected()
 
     def _on_connected(self) -> None:
+        """Record the connection. If it was implicit, offer the registrations to forked workers."""
         self.is_connected = self._has_connected_here = True
         reminder.forget(self)
         if self.registrations and not (self._was_connect_called or self._takeover):
@@ -178,18 +204,9 @@ class Portal:
         if self.is_connected:
             self._on_connected()
         else:
-            reminder.watch(self)
+            reminder.watch(self)  # Warns if the program never connects.
 
-    def stop_workers(self, within: float) -> None:
-        """Stop the client's workers without a grace period, but leave it open."""
-        if self._background is not None and not self.is_closed:
-            stop = self.client._stop_taking_work(0)
-            with contextlib.suppress(Exception):  # The process exits in any case.
-                asyncio.run_coroutine_threadsafe(stop, self._background.loop).result(within)
-
-    def closer(self) -> Callable[[], None]:
-        """Return a function that closes the client, and does not keep this portal alive."""
-        return partial(self.background().end, _closer_of(self.client))
+    # ------------------------------------------------------------- calls
 
     def run(
         self,
@@ -204,7 +221,7 @@ class Portal:
         """
         background = self.background()
         if not self._has_connected_here:
-            self._reach()
+            self._connect_implicitly()
         # Workers are created in the client's thread, which cannot install a signal handler.
         sigterm.update()
         return background.run(work, undo, must_finish=must_finish)
@@ -224,6 +241,8 @@ class Portal:
         sigterm.update()
         return cast("T", result)
 
+    # ------------------------------------------------------------- closing
+
     def close(self, grace: float | None = None) -> None:
         """Drain the client's workers, close it, and wait for the end of its thread."""
         background = self._background
@@ -235,6 +254,17 @@ class Portal:
             self.leave()
         self.join(JOIN_SECONDS)
         sigterm.update()
+
+    def stop_workers(self, within: float) -> None:
+        """Stop the client's workers without a grace period, but leave it open."""
+        if self._background is not None and not self.is_closed:
+            stop = self.client._stop_taking_work(0)
+            with contextlib.suppress(Exception):  # The process exits in any case.
+                asyncio.run_coroutine_threadsafe(stop, self._background.loop).result(within)
+
+    def closer(self) -> Callable[[], None]:
+        """Return a function that closes the client, and does not keep this portal alive."""
+        return partial(self.background().end, _closer_of(self.client))
 
     def leave(self) -> None:
         """Start closing the client, without waiting."""
@@ -267,10 +297,11 @@ class Portal:
 
 def _has_work(client: Client) -> bool:
     """Return whether a client holds something, or reports events; any thread may ask."""
-    idle = {each.id for each in list(client.sessions._shared.values()) if not each._dependents}
-    return client._reporter.has_callback or not idle.issuperset(
-        list(client._link.renewals.by_lease)
-    )
+    # The collections are copied, because the client's thread may change them meanwhile.
+    shared_sessions = list(client.sessions._shared.values())
+    idle_sessions = {session.id for session in shared_sessions if not session._dependents}
+    renewed_leases = list(client._link.renewals.by_lease)
+    return client._reporter.has_callback or not idle_sessions.issuperset(renewed_leases)
 
 
 def _closer_of(client: Client) -> Callable[[], Coroutine[Any, Any, None]]:
@@ -291,17 +322,20 @@ def _close_at_exit_of_child() -> None:
     Finalize(None, _close_all, exitpriority=0)
 
 
+def _may_need_a_lock(thread: threading.Thread) -> bool:
+    """Return whether a thread, other than the calling one, may be running the program's code."""
+    if thread is threading.current_thread() or isinstance(thread, ClientThread):
+        return False
+    if isinstance(thread, TaskThread) and not thread.is_busy:
+        return False
+    return thread.ident not in _green.own_idents
+
+
 def _close_all() -> None:
     """Close all open clients at exit; if a thread may still need a lock, only stop the workers."""
     sigterm.wait_for_held_signal()
     portals = [portal for portal in list(_open_portals) if portal.generation == PROCESS.generation]
-    others = [
-        thread
-        for thread in threading.enumerate()
-        if not (thread is threading.current_thread() or isinstance(thread, ClientThread))
-        and (not isinstance(thread, TaskThread) or thread.is_busy)
-        and thread.ident not in _green.own_idents
-    ]
+    others = [thread for thread in threading.enumerate() if _may_need_a_lock(thread)]
     if others:
         # A child of `multiprocessing` gets here before it has waited for its other threads.
         if all(thread.daemon for thread in others):

@@ -1,5 +1,12 @@
 """Signals and request-reply of the synchronous client; see `coordinator_sdk.signals`.
 
+Each class wraps its asynchronous namesake, which is ``_inner`` and lives in the client's thread.
+A `Question` is one request that a server has received, and `Questions` is the server.
+
+A request in progress occupies a *slot* (see `_workers.slot`), and closing the server waits for all
+slots except its caller's own. The asynchronous server ties a slot to the task that has read the
+request. Here a thread handles the request, so these wrappers tie the slot to that thread instead.
+
 ``sys.exit()`` in a request handler stops all workers. Unless the status is 0, ``handle`` then
 raises `SystemExit`.
 """
@@ -47,6 +54,7 @@ class Question(EnteredWrapper[_signals.Question]):
     fail = blocking(_signals.Question.fail)
 
     def _block(self) -> WithBlock:
+        """Create the ``with`` of this request, which reports an exception to the requester."""
         return MessageBlock(self._portal.background(), self._inner)
 
 
@@ -69,18 +77,23 @@ class Questions(SyncStream[Question]):
         reading = threading.Lock()
 
         def work() -> None:
-            while True:
-                with reading:
-                    question = next(self, None)
-                    self._inner._current = None  # The next read must not end its slot.
-                if question is None:
-                    return
+            while (question := self._next_for_worker(reading)) is not None:
                 question._inner._time_limit = limit
-                self._handle(function, question)
+                self._answer(function, question)
 
         _run_workers(work, workers)
 
-    def _handle(self, function: Callable[[Question], Bytes | None], question: Question) -> None:
+    def _next_for_worker(self, reading: threading.Lock) -> Question | None:
+        """Wait for a request, one worker thread at a time; None once the server has stopped."""
+        with reading:
+            question = next(self, None)
+            # In a plain loop, reading a request frees the slot of the previous one. Here another
+            # thread may still be working on that one, so the server must forget it.
+            self._inner._current = None
+        return question
+
+    def _answer(self, function: Callable[[Question], Bytes | None], question: Question) -> None:
+        """Reply with the function's result. An error goes to the requester, and is logged."""
         try:
             with question:
                 answer = function(question)
@@ -100,10 +113,19 @@ class Questions(SyncStream[Question]):
             self._portal.run(partial(self._inner.close, grace=grace), must_finish=True)
 
     def __next__(self) -> Question:
-        self._mark = CallerMark()
+        self._mark = CallerMark()  # Identifies the calling thread to `_wrap`.
         return super().__next__()
 
+    def _wrap(self, item: _signals.Question) -> Question:
+        """Give the request's slot to the thread that is waiting for it; runs in the event loop."""
+        self._mark.adopt()
+        return Question(self._portal, item)
+
     def _block(self) -> WithBlock:
+        """Create the ``with`` of the server. Unlike a plain stream, it must see the body's error.
+
+        That error goes to the requester of the current request, and sets the grace period.
+        """
         inner, block = self._inner, super()._block()
 
         async def leave() -> None:
@@ -111,10 +133,6 @@ class Questions(SyncStream[Question]):
 
         block._leave = leave
         return block
-
-    def _wrap(self, item: _signals.Question) -> Question:
-        self._mark.adopt()
-        return Question(self._portal, item)
 
 
 def _run_workers(work: Callable[[], None], workers: int) -> None:
