@@ -32,6 +32,13 @@ def test_the_manual_shows_the_results_of_every_group() -> None:
     assert table.section(outcomes) in table.PAGE.read_text()
 
 
+def test_the_manual_lists_only_long_pauses() -> None:
+    """A long pause of either kind is enough."""
+    loads = {"Writes": Pause(900.0, 3.0), "Renewals": Pause(3.0, 900.0), "Short": Pause(3.0, 3.0)}
+    section = table.section({"locks": table.Outcome("today", loads)})
+    assert [title for title in loads if f"| {title} |" in section] == ["Writes", "Renewals"]
+
+
 def test_a_run_replaces_only_its_groups(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Checks and smaller runs record nothing, and a check fails until a long pause is stated."""
     for name in ("PAGE", "RESULTS"):

@@ -15,6 +15,7 @@ RESULTS = Path(__file__).with_name("results.json")
 BEGIN = "<!-- pauses: written by `python -m tests.bench.pauses` -->"
 END = "<!-- end of pauses -->"
 GOAL_MS = 250
+"""The manual lists only the loads with a longer pause. Shorter ones are far below any TTL."""
 
 
 class Outcome(Struct):
@@ -25,13 +26,17 @@ class Outcome(Struct):
 
 
 def stored() -> dict[str, Outcome]:
-    """Return the results that the page shows, by group."""
+    """Return the results of all loads, by group."""
     return msgspec.json.decode(RESULTS.read_bytes(), type=dict[str, Outcome])
 
 
 def row(title: str, pause: Pause) -> str:
     """Format one load."""
     return f"| {title} | {_cell(pause.write_ms)} | {_cell(pause.renewal_ms)} |"
+
+
+def _is_long(pause: Pause) -> bool:
+    return max(pause.write_ms, pause.renewal_ms) > GOAL_MS
 
 
 def _cell(pause_ms: float) -> str:
@@ -42,9 +47,13 @@ def _cell(pause_ms: float) -> str:
 def section(outcomes: dict[str, Outcome]) -> str:
     """Return the generated part of the page."""
     taken = "; ".join(dict.fromkeys(outcome.taken for outcome in outcomes.values()))
-    facts = f"Measured on {taken}. Pauses above {GOAL_MS} ms are in bold."
+    loads = [load for outcome in outcomes.values() for load in outcome.pauses.items()]
+    rows = [row(title, pause) for title, pause in loads if _is_long(pause)]
+    facts = (
+        f"Measured on {taken}. The table shows the loads that caused a pause above {GOAL_MS} ms, "
+        f"with those pauses in bold. The other {len(loads) - len(rows)} loads stayed below that."
+    )
     header = ["| Load | Pause of writes | Pause of renewals |", "| --- | --- | --- |"]
-    rows = [row(*load) for outcome in outcomes.values() for load in outcome.pauses.items()]
     return "\n".join([BEGIN, "", facts, "", *header, *rows, "", END])
 
 

@@ -6,7 +6,6 @@ import json
 from pathlib import Path
 
 from tests.bench.report import ROOT, number
-from tests.bench.subscribers.goals import missed_goals
 from tests.bench.subscribers.scenarios import LOCKS, OUTAGE_SECONDS, SIZES, Result
 
 PAGE = ROOT / "docs" / "performance.md"
@@ -39,8 +38,6 @@ def section(results: Results) -> str:
     for scenario in TITLES:
         if len(sides := results.get(scenario, {})) == 2:
             lines += [*_table(scenario, sides["ours"], sides["nats"]), ""]
-            if missed := missed_goals(scenario, sides):
-                lines += [f"This run missed the goal of {', and of '.join(missed)}.", ""]
         elif sides:
             lines += [f"The scenario `{scenario}` has not been measured on both systems.", ""]
     conditions = {_conditions(side) for sides in results.values() for side in sides.values()}
@@ -64,7 +61,7 @@ def _table(scenario: str, ours: Result, nats: Result) -> list[str]:
     rows = [(title, "Coordinator", f"NATS {nats['version']}"), ("---", "---", "---")]
     rows += [(label, left[label], right[label]) for label in left]
     if {ours["size"], nats["size"]} != {SIZES[scenario]}:
-        label = f"Topics in this run (the goal is for {SIZES[scenario]:,})"
+        label = f"Topics in this run (a full run has {SIZES[scenario]:,})"
         rows.append((label, f"{ours['size']:,}", f"{nats['size']:,}"))
     niceness = [str(side.get("niceness", 0)) for side in (ours, nats)]
     if niceness[0] != niceness[1]:

@@ -27,22 +27,10 @@ HEAD = [
     "Watcher (s)",
     "Waiter (s)",
 ]
-GOALS_HEAD = [
-    "Goal for clients with a standby",
-    "Round trip (ms)",
-    "Limit (s)",
-    "Measured (s)",
-    "Met",
-]
 
 
 def _figure(value: float | None) -> str:
     return "never" if value is None else f"{value:,}"
-
-
-def _goal_cells(goal: Row) -> list[str]:
-    figures = (_figure(goal[key]) for key in ("round_trip_ms", "limit_s", "measured_s"))
-    return [goal["goal"], *figures, "Yes" if goal["met"] else "**No**"]
 
 
 def _cells(row: Row) -> list[str]:
@@ -83,9 +71,8 @@ def write_page(report: dict[str, Any], page: Path = PAGE) -> None:
     )
     if missing := [text.partition(":")[0] for text in (*report["errors"], *report["skipped"])]:
         facts += f" These trials have no valid result: {'; '.join(missing)}."
-    goals = table(GOALS_HEAD, map(_goal_cells, report["goals"]))
     rows = table(HEAD, map(_cells, report["rows"]))
-    part = "\n\n".join([BEGIN, goals, summary, rows, facts, END])
+    part = "\n\n".join([BEGIN, summary, rows, facts, END])
     page.write_text(replaced(page.read_text(encoding="utf-8"), part), encoding="utf-8")
 
 
