@@ -3,46 +3,8 @@
 Code compares a format only with these names, as docs/contributing/changing-commands.md explains.
 A released value never changes. New commands and fields declare their format where they are defined.
 
-The comments below say what each format adds. Users of a partly upgraded cluster also notice the
-following limitations.
-
-Before format 6:
-
-- Permanent instances, HTTPS probes, probe options, additional OIDC issuers and changing one's own
-  password are unavailable.
-- A logout affects only one member, until that member restarts. It does not revoke a dashboard
-  cookie that an older member has replaced.
-- Fencing tokens can be reused after a PostgreSQL failover. A database that has ever failed over
-  causes one revision jump at format 6.
-- Killing a replica of release 0.5 delays format 6 by ten minutes. Such replicas do not limit how
-  fast they write snapshots to etcd.
-- A subscription from ``earliest`` or ``since`` may not report messages that were removed while it
-  was reconnecting.
-- A consumer group wakes all idle consumers for each message, and does not isolate a message that
-  crashes its consumer. After its pattern changes, any consumer can receive redeliveries of the old
-  pattern. A Taskiq broker without ``topic:operate`` needs ``coordctl consumer set NAME --hold``.
-- A drain skips an instance in maintenance, which receives traffic again when the maintenance ends.
-- Jobs ignore ``expire_after``, and failed timers are not retried. A delayed message that cannot be
-  published holds up later ones.
-- Any owner of a session can use any guard, and any user can take over a lease without keys.
-- A user who loses the permission for a held lock can release it only by closing the session. The
-  TypeScript client closes its shared session once nothing else uses it.
-- Older members lack ``consumers.in_flight`` and ``oldest_waiting``. A request in transit to a
-  closing request server fails there with `OutcomeUnknown`.
-
-Data from before format 6 is converted lazily. An instance gets a status for each source when it
-next changes. Old dead letters do not count toward size limits, and rewinding a group needs no
-permission for patterns that it had already dropped.
-
-SDKs before 0.6 neither confirm scheduled runs nor archive configuration, and ``topics.create``
-resets omitted limits. A drain does not detect their request servers, and their watches with
-``resync=True`` can miss a key that a PostgreSQL failover reverted.
-
-With an SDK before 0.7, an outage uses an attempt of each running message. From format 7, each
-release by such an SDK costs one more write.
-
-Requests above 16 MiB need format 5. On a member before 0.3, the ``age`` of a local copy keeps
-growing. The guarantees of at-most-once retries, definite failures and no late writes need format 2.
+The comments below say what each format adds. docs/howto/upgrade.md lists the limitations that users
+of a partly upgraded cluster notice.
 """
 
 # The state machine and the members.

@@ -326,7 +326,7 @@ class Consumers:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[ConsumerGroupInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -2187,7 +2187,7 @@ class Services:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[ServiceSummary]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -2486,7 +2486,7 @@ class Locks:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[LockInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -2621,7 +2621,7 @@ class Semaphores:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[SemaphoreInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -2752,7 +2752,7 @@ class Elections:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[ElectionInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -2814,7 +2814,7 @@ class Jobs:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[JobInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -2954,7 +2954,7 @@ class Groups:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[GroupInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -3721,7 +3721,7 @@ class Schedules:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[ScheduleInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -3799,7 +3799,7 @@ class Latches:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[LatchInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
@@ -3852,7 +3852,7 @@ class RateLimits:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> builtins.list[LimitInfo]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.

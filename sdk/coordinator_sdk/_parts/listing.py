@@ -30,7 +30,7 @@ class Listing(ClientPart, Generic[InfoT]):
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> list[InfoT]:
-        """List those that are in use, in the order of their names.
+        """List the objects of this kind that are in use, sorted by name.
 
         Args:
             prefix: Only names with this prefix.
