@@ -15,11 +15,11 @@ from coordinator.api.http.routes import (
     CHANGES,
     HISTORY_ERRORS,
     LAST_EVENT_ID,
+    answer_headers,
     answer_json,
     call,
     documented,
     new_router,
-    standing,
     stream_content,
 )
 from coordinator.api.http.streaming import answer_stream
@@ -125,7 +125,7 @@ async def _get(
     (record,) = result.kvs
     if not raw:
         return answer_json(request, record, at)
-    headers = standing(request)
+    headers = answer_headers(request)
     headers["coordinator-mod-revision"] = str(record.mod_revision)
     headers["content-security-policy"] = "sandbox"
     headers["x-content-type-options"] = "nosniff"

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from fastapi import Request, Response
 
 from coordinator.api.http.credentials import caller_of
-from coordinator.api.http.routes import ALWAYS, documented, new_router, standing
+from coordinator.api.http.routes import ALWAYS, answer_headers, documented, new_router
 from coordinator.api.http.streamed_response import StreamedResponse
 from coordinator.api.login.authorization import authorize_backup
 from coordinator.api.reading import fresh
@@ -62,7 +62,7 @@ async def snapshot(request: Request) -> Response:
         "cache-control": "no-store",
         DIGEST_HEADER: status.sha256,
         REVISION_HEADER: str(status.revision),
-        **standing(request),
+        **answer_headers(request),
     }
     return StreamedResponse(_chunks(file), 200, headers, "application/octet-stream")
 

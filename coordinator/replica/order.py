@@ -3,6 +3,12 @@
 A `coordinator.replica.replica.Replica` submits proposals and requests read indexes. It is called
 back with committed entries (``ordered``), read indexes (``readable``), refusals (``refuse``) and
 changes of leadership (``set_leading``). How the members agree is hidden behind this interface.
+
+Two terms from here are used throughout the server:
+
+- *The order* is a replica's sequencer: the `Order` object that gives each command its place in the
+  log. It is a ``RaftOrder``, or a ``SharedOrder`` if the log is in PostgreSQL or etcd.
+- A member's *standing* is its consensus status: its role, term and leader, and its log indexes.
 """
 
 from __future__ import annotations
@@ -19,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Standing(Protocol):
-    """This member's role and position in the log."""
+    """This member's consensus status: its role, its leader and its position in the log."""
 
     @property
     def id(self) -> int:
@@ -51,7 +57,7 @@ class Standing(Protocol):
 
 
 class Order(Protocol):
-    """Puts commands into one total order: by Raft, or by a shared log."""
+    """The sequencer, which puts commands into one total order: by Raft, or by a shared log."""
 
     @property
     def standing(self) -> Standing:

@@ -86,7 +86,7 @@ class Replica:
             of its work in slices.
 
     Attributes:
-        standing: This member's id, term, leader and role.
+        standing: This member's consensus status: its id, term, leader and role.
         is_leader: Whether this member led as of the last turn.
         is_frozen: Whether applying is suspended, because the state is about to be replaced.
         ask_again: Retries a refused proposal that is in doubt; only its request id can show whether
@@ -301,7 +301,7 @@ class Replica:
         """Whether a turn would do anything."""
         return self.order.has_work or bool(self._queue)
 
-    # Called by the order.
+    # Called by the sequencer, ``order``.
 
     def ordered(self, entries: list[Entry], receipt: Any) -> None:
         """Queue committed entries; ``receipt`` goes to ``order.applied`` after the last of them."""

@@ -31,7 +31,7 @@ class SnapshotHeader(msgspec.Struct, array_like=True, tag=0, frozen=True):
     columns: dict[str, list[str]]
     """The tables that follow, each with its columns in the order of the rows."""
     facts: dict[str, bytes]
-    """The metadata, still encoded; see `fact`."""
+    """The named values of the metadata (`schema.meta`), still encoded; `fact` decodes one."""
 
     def fact(self, name: str) -> Any:
         """Return a metadata value, such as "applied_index"; None if the snapshot has none."""

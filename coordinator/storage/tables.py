@@ -6,6 +6,8 @@ that it writes and replaces. All digests are stored as one metadata value, in th
 That value names the applied index that it belongs to. An older release, which does not know the
 digests, leaves them as they were; they are then stale and ignored. Such a release changes other
 metadata along with the applied index, so if only the index differs, the disk has altered it.
+
+A *fact* is one named value of the metadata; see `schema.meta`.
 """
 
 from __future__ import annotations

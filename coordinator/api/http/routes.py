@@ -207,9 +207,9 @@ async def call(request: Request, body: Struct) -> tuple[int, Any]:
 def answer_json(
     request: Request, result: Struct | Mapping[str, Any] | None, revision: int, status: int = 200
 ) -> Response:
-    """Answer with a struct as JSON, and with the headers of `standing`."""
+    """Answer with a struct as JSON, and with the headers of `answer_headers`."""
     plain = conversion.to_json(result) if isinstance(result, Struct) else dict(result or {})
-    headers = standing(request) | NOSNIFF
+    headers = answer_headers(request) | NOSNIFF
     headers["coordinator-revision"] = str(revision)
     return Response(_encode(plain), status, headers, JSON_TYPE)
 
@@ -219,7 +219,7 @@ def age(request: Request) -> dict[str, str]:
     return age_header(request.app.state.node)
 
 
-def standing(request: Request) -> dict[str, str]:
+def answer_headers(request: Request) -> dict[str, str]:
     """Build the headers with the member, term and revision of an answer."""
     node = request.app.state.node
     return member_headers(node, node.revision)

@@ -24,10 +24,10 @@ from coordinator.api.http.routes import (
     ALWAYS,
     CHANGES,
     DEFAULT_NAMESPACE,
+    answer_headers,
     call,
     documented,
     new_router,
-    standing,
 )
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange, View
@@ -132,7 +132,7 @@ async def _new(
     url = f"{request.url.scheme}://{request.url.netloc}{PATH}{result.token}"
     if namespace != DEFAULT_NAMESPACE:
         url += f"?namespace={quote(namespace, safe='')}"
-    headers = standing(request)
+    headers = answer_headers(request)
     headers |= {"coordinator-revision": str(revision), "cache-control": "no-store"}
     return Response(url, 200, headers, "text/plain; charset=utf-8")
 

@@ -22,9 +22,9 @@ from coordinator.api.http.errors import JSON_TYPE, NOSNIFF
 from coordinator.api.http.routes import (
     ALWAYS,
     DEFAULT_NAMESPACE,
+    answer_headers,
     documented,
     new_router,
-    standing,
 )
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh, joined, read_long
@@ -141,5 +141,5 @@ async def _targets(
         return joined(_chosen_groups(view, queries))
 
     groups = await read_long(node, begin)
-    headers = standing(request) | NOSNIFF | {"cache-control": "no-store"}
+    headers = answer_headers(request) | NOSNIFF | {"cache-control": "no-store"}
     return Response(msgspec.json.encode(groups), 200, headers, JSON_TYPE)

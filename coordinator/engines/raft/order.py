@@ -1,4 +1,4 @@
-"""The order that the members agree on by Raft."""
+"""The sequencer (`coordinator.replica.order.Order`) of members that agree on their log by Raft."""
 
 from __future__ import annotations
 

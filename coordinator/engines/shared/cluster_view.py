@@ -252,7 +252,7 @@ class SharedClusterView(ClusterView):
         return bool(has_queued) or self._order.has_requests
 
     def send(self, messages: list[Message]) -> None:
-        """Queue the messages for other replicas, and start the order's requests to the log."""
+        """Queue the messages for other replicas, and start the sequencer's log requests."""
         if self._outbox.frames:
             self._outbox.flush(self._replica.now_ms)
         if self._links.has_queued:

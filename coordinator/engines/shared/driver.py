@@ -1,7 +1,7 @@
-"""Performs the I/O with a shared log on behalf of the pure `SharedOrder`.
+"""Performs the I/O with a shared log on behalf of the pure sequencer, `SharedOrder`.
 
-One task follows the log from the position that the order asks for, and restarts when the stream
-breaks. The order's requests run as they come: at most one append and one end query at a time.
+One task follows the log from the position that the sequencer asks for, and restarts when the stream
+breaks. The sequencer's requests run as they come: at most one append and one end query at a time.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def require_cluster(cluster: int, expected: int) -> None:
 
 
 class LogDriver:
-    """Feeds the log's batches to the order, and runs the order's requests against the log.
+    """Feeds the log's batches to the sequencer, and runs its requests against the log.
 
     Args:
         booted: The replica, with its log and order.
@@ -107,7 +107,7 @@ class LogDriver:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def send(self) -> None:
-        """Start the requests that the order has ready."""
+        """Start the requests that the sequencer has ready."""
         for request in self._order.requests():
             if isinstance(request, AppendBatch) and request.name != self._last_batch_name:
                 self._last_batch_name = request.name
