@@ -57,12 +57,12 @@ async def test_an_exceeded_limit_is_named_in_the_error(size: int, tmp_path: Path
         watches = [await client.kv.watch("k").open() for _ in range(3)]
         with pytest.raises(Exhausted) as refused:
             await client.kv.watch("k").open()
-        assert refused.value.details["limit"]
+        assert refused.value.details["limit"] == "streams_per_connection"
         leases = [await client.leases.grant(600) for _ in range(4)]
         assert len(await other.leases.list()) == 4
         with pytest.raises(Exhausted) as refused:
             await other.leases.grant(600)
-        assert refused.value.details["limit"]
+        assert refused.value.details["limit"] == "leases"
         await other.kv.put("k", "v")
         assert [(await anext(watch)).value for watch in watches] == [b"v"] * 3
         await leases[0].revoke()

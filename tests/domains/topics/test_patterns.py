@@ -48,6 +48,18 @@ def test_the_index_agrees_with_matching_each_pattern(
     assert patterns._root.children == {}
 
 
+@pytest.mark.parametrize(
+    ("removed", "kept"), [("a.b.c", "a.b"), ("a.b", "a.b.c"), ("a.b", "a.c"), ("a.b", "a.b")]
+)
+def test_removing_a_pattern_keeps_those_of_other_subscribers(removed: str, kept: str) -> None:
+    """The other pattern may be shorter, longer, a sibling or the same."""
+    patterns: Patterns[str] = Patterns()
+    patterns.add(removed, "leaves")
+    patterns.add(kept, "stays")
+    patterns.remove(removed, "leaves")
+    assert patterns.match(kept) == ["stays"]
+
+
 def test_the_items_of_a_pattern_keep_their_order() -> None:
     """A pattern has any number of items; one that is added again becomes the last."""
     patterns: Patterns[int] = Patterns()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import operator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -14,6 +15,7 @@ from coordinator.engines.postgres.log import PostgresLog
 from coordinator.engines.shared.core.ports import LoggedBatch, LogRewound, LogUnreachable
 from tests.engines.postgres.servers import Pair, reached
 from tests.engines.shared_core.batches import read
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -35,10 +37,18 @@ async def running(pair: Pair, logs: int = 1) -> AsyncIterator[list[PostgresLog]]
 
 
 async def append_all(log: PostgresLog, writer: str, count: int) -> list[int]:
-    """Append batches one after the other, each until it is there; gives their positions."""
+    """Append a number of batches, and return their positions."""
     positions: list[int] = []
+    await append_until(log, writer, positions, lambda: len(positions) == count)
+    return positions
+
+
+async def append_until(
+    log: PostgresLog, writer: str, positions: list[int], is_done: Callable[[], bool]
+) -> None:
+    """Append batches one after the other, each until it is there, and record their positions."""
     seen = 0
-    while len(positions) < count:
+    while not is_done():
         name = f"{writer}.{len(positions)}"
         appended = await reached(partial(log.append, name, seen, name.encode()))
         batches = [LoggedBatch(appended.position, name, seen)]
@@ -46,7 +56,6 @@ async def append_all(log: PostgresLog, writer: str, count: int) -> list[int]:
             batches = await reached(partial(read, log, seen, appended.position))
         positions += [batch.position for batch in batches if batch.name == name]
         seen = appended.position
-    return positions
 
 
 async def read_all(log: PostgresLog) -> list[LoggedBatch]:
@@ -54,25 +63,35 @@ async def read_all(log: PostgresLog) -> list[LoggedBatch]:
     return await reached(partial(read, log, 0, 1 << 40))
 
 
+async def all_advance(written: list[list[int]]) -> None:
+    """Wait until every writer has appended some more batches."""
+    wanted = [len(positions) + 20 for positions in written]
+    await until(lambda: all(map(operator.ge, map(len, written), wanted)), interval=0.01)
+
+
 async def test_a_failover_loses_nothing_with_a_synchronous_standby(folder: Path) -> None:
-    """Writers continue on the new primary; every batch is there once, at its acknowledged
-    position."""
+    """Writers that never pause continue on each new primary; every batch is there once, at its
+    acknowledged position."""
     pair = Pair(folder)
     async with running(pair, logs=3) as logs:
-        writing = [
-            asyncio.create_task(append_all(log, f"{number}", 300))
-            for number, log in enumerate(logs)
-        ]
-        for _ in range(2):
-            await asyncio.sleep(0.2)
-            await pair.fail_over()
-        written = await asyncio.gather(*writing)
+        written: list[list[int]] = [[] for _ in logs]
+        stop = asyncio.Event()
+        async with asyncio.TaskGroup() as writers:
+            for writer, log in enumerate(logs):
+                writers.create_task(append_until(log, f"{writer}", written[writer], stop.is_set))
+            for _ in range(2):
+                await all_advance(written)
+                await pair.fail_over()
+            await all_advance(written)
+            stop.set()
+        acknowledged = sorted(
+            (position, f"{writer}.{number}")
+            for writer, positions in enumerate(written)
+            for number, position in enumerate(positions)
+        )
         batches = await read_all(logs[0])
-        assert [batch.position for batch in batches] == list(range(1, 901))
-        places = {batch.name: batch.position for batch in batches}
-        assert len(places) == 900
-        for writer, positions in enumerate(written):
-            assert positions == [places[f"{writer}.{number}"] for number in range(300)]
+        assert [(batch.position, batch.name) for batch in batches] == acknowledged
+        assert [batch.position for batch in batches] == list(range(1, len(batches) + 1))
 
 
 async def test_a_standby_without_the_last_commits_is_recognised(folder: Path) -> None:

@@ -32,7 +32,7 @@ from coordinator_sdk import (
 from coordinator_sdk._grants import grants
 from coordinator_sdk._parts import release_retry
 from coordinator_sdk.protocol import locks, tickets
-from tests.sdk.server import FakeServer
+from tests.sdk.server import FakeServer, fake_server
 from tests.support.waiting import until
 
 
@@ -441,6 +441,39 @@ async def test_the_next_candidate_leads(server: FakeServer, client: Client) -> N
         ("elected", b"b"),
         ("vacant", None),
     ]
+
+
+async def test_an_observer_gets_the_changes_after_its_start_revision(client: Client) -> None:
+    """It continues with the next change, not with the current state."""
+    async with client.elections.lead("boss", value="a"), client.elections.observe("boss") as first:
+        seen = (await anext(first)).revision
+    async with client.elections.lead("boss", value="b"):
+        pass
+    async with (
+        client.elections.lead("boss", value="c"),
+        client.elections.observe("boss", start_revision=seen) as changes,
+    ):
+        assert (await anext(changes)).kind == "vacant"
+        later = [await anext(changes) for _ in range(3)]
+    assert [change.leader and change.leader.value for change in later] == [b"b", None, b"c"]
+
+
+async def test_an_observer_resumes_after_its_last_change(
+    server: FakeServer, client: Client, fast: RetryPolicy
+) -> None:
+    """After a reconnect, it reports the changes that it has missed."""
+    async with (
+        fake_server(server.cluster) as other,
+        Client(other.url, retry=fast) as observer,
+        observer.elections.observe("boss") as changes,
+    ):
+        async with client.elections.lead("boss", value="a"):
+            await other.send_pending()  # Each endpoint pushes only after requests of its own.
+            assert (await anext(changes)).kind == "elected"
+        async with client.elections.lead("boss", value="b"):
+            other.drop()
+            assert (await anext(changes)).kind == "vacant"
+            assert (await anext(changes)).kind == "elected"
 
 
 async def test_a_deposed_leader_is_cancelled(server: FakeServer, client: Client) -> None:
