@@ -36,7 +36,6 @@ from coordinator_sdk._blocking.wrappers import Attribute, Signal, without_await
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-
     from types import ModuleType
 
 SOURCE = Path(sync.__file__)
