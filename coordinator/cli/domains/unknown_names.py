@@ -15,7 +15,7 @@ from coordinator.cli import errors, output
 from coordinator_sdk.errors import CoordinatorError, NotFound
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Mapping
 
     from coordinator.cli.command import Context
     from coordinator_sdk import Client
@@ -49,7 +49,8 @@ async def _hint(context: Context, client: Client, domain: str, name: str) -> str
         return ""
     from difflib import get_close_matches
 
-    reading = {} if domain == "namespaces" else context.reading  # Namespaces have no history.
+    # Namespaces have no history, and so no read options.
+    reading: Mapping[str, object] = {} if domain == "namespaces" else context.reading
 
     async def names(prefix: str) -> list[str]:
         infos = await getattr(client, domain).list(prefix, **reading)
