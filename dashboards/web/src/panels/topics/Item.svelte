@@ -31,6 +31,11 @@
   let dialog = $state<"" | "keep" | "delete">("");
   const mayOperate = $derived(session.mayChange("topic:operate", name));
   const mayPublish = $derived(session.mayChange("topic:publish", name));
+
+  /** In the present, the live tail is ahead of the polled last sequence, so the range is left open. */
+  function range(first: number, last: number): string {
+    return place.isPast ? `${count(first)} to ${count(last)}` : `from #${count(first)}`;
+  }
 </script>
 
 <Detail domain="topics" {name}>
@@ -38,7 +43,7 @@
     {#if topic.value}
       {@const { messages, first_sequence, last_sequence, bytes, retention, rule, max_idle_ms } = topic.value}
       <span data-fact="topic">
-        {plural(messages, "stored message")}{messages ? ` (${count(first_sequence)} to ${count(last_sequence)})` : ""},
+        {plural(messages, "stored message")}{messages ? ` (${range(first_sequence, last_sequence)})` : ""},
         {size(bytes)}. Retention: {keeps(retention)}.
         {#if rule}
           <span data-fact="rule">
