@@ -63,7 +63,7 @@ class RaftCore:
         hard_state: The stored term and vote (S21).
         configuration: The voters and learners as of the log's applied index.
         timeout_ticks: The election timeout. A leader sends heartbeats on every tick.
-        random: Returns a number from 0 to 1.
+        random: Returns an integer between its two arguments.
 
     Attributes:
         id: This member's id. Like all attributes, it is read-only for callers.
@@ -84,7 +84,7 @@ class RaftCore:
         configuration: ConfState,
         *,
         timeout_ticks: int,
-        random: Callable[[], float],
+        random: Callable[[int, int], int],
     ) -> None:
         self.id = member
         self.term = hard_state.term

@@ -33,7 +33,7 @@ class Election:
 
     Args:
         timeout_ticks: The election timeout.
-        random: Returns a number from 0 to 1.
+        random: Returns an integer between its two arguments.
 
     Attributes:
         pre_votes: The members that support the current poll; None without one.
@@ -43,7 +43,7 @@ class Election:
         is_timer_set: Whether that timer should start a poll when it fires.
     """
 
-    def __init__(self, timeout_ticks: int, random: Callable[[], float]) -> None:
+    def __init__(self, timeout_ticks: int, random: Callable[[int, int], int]) -> None:
         self._timeout_ticks = timeout_ticks
         self._random = random
         self._allowance_ticks = 0
@@ -137,6 +137,5 @@ class Election:
             self._postpone()  # A candidate keeps standing: its votes may only be slow.
 
     def _set_timer(self, range_ms: tuple[int, int], multiple: int) -> None:
-        shortest, longest = range_ms
-        self.delay_ms = multiple * round(shortest + self._random() * (longest - shortest))
+        self.delay_ms = multiple * self._random(*range_ms)
         self.is_timer_set = True

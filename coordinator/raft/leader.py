@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 BACKLOG_BYTES_MAX: Final = 64 << 20
 """With this much payload appended but not applied, the leader refuses proposals."""
-QUORUM_TIMEOUTS: Final = 1.5
-"""How many election timeouts a leader lasts without a majority. After one, followers that are cut
-off replace it anyway. The rest is for followers that were only paused."""
+QUORUM_TIMEOUT_PERCENT: Final = 150
+"""How long a leader lasts without a majority, relative to the election timeout. After that timeout,
+followers that are cut off replace it anyway. The rest is for followers that were only paused."""
 
 _match_of = attrgetter("match")
 _round_of = attrgetter("confirmed_round")
@@ -85,9 +85,9 @@ class Leader:
             self._is_successor_told = False  # The message may have been lost, or come too early.
             if self._transfer_ticks >= self._timeout_ticks:
                 self.successor = 0
-        limit = QUORUM_TIMEOUTS * self._timeout_ticks
-        heard = {each.member for each in self._other_voters if each.silent_ticks <= limit}
-        return is_majority({self._member, *heard}, self._configuration.voters)
+        limit = QUORUM_TIMEOUT_PERCENT * self._timeout_ticks // 100
+        heard = [each.member for each in self._other_voters if each.silent_ticks <= limit]
+        return is_majority([self._member, *heard], self._configuration.voters)
 
     # Appending and committing.
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import random
 from collections import deque
+from functools import partial
 from typing import Any
 
+from coordinator.engines.raft.boot import draw_between
 from coordinator.raft import Log, RaftCore
 from coordinator.state.machine import membership
 from coordinator.wire.raft import (
@@ -71,7 +73,7 @@ class Member:
             HardState(term, vote),
             ConfState(tuple(voters), tuple(learners)),
             timeout_ticks=TIMEOUT,
-            random=random.Random(100 * seed + id).random,
+            random=partial(draw_between, random.Random(100 * seed + id)),
         )
         self.is_disk_stalled = False
         self.is_applying = True

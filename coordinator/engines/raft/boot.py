@@ -7,6 +7,7 @@ import logging
 import random
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.engines.raft.order import RaftOrder
@@ -216,8 +217,13 @@ def build_core(
         HardState(max(stored.term, machine.term), stored.vote),
         machine.conf_state,
         timeout_ticks=max(2, config.election_timeout_ms // config.heartbeat_interval_ms),
-        random=random.Random(seed).random,
+        random=partial(draw_between, random.Random(seed)),
     )
+
+
+def draw_between(generator: random.Random, low: int, high: int) -> int:
+    """Return a random integer. Unlike `randint`, a seed gives the same ones on every Python."""
+    return round(generator.uniform(low, high))
 
 
 async def _begin_cluster(

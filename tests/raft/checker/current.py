@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import functools
 import random
+from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
 import coordinator.raft
+from coordinator.engines.raft.boot import draw_between
 from coordinator.raft import Append, Log, RaftCore
 from coordinator.wire.raft import (
     ConfState,
@@ -82,7 +84,7 @@ class CurrentCore:
             HardState(disk.term, disk.vote),
             ConfState(state.voters, state.learners),
             timeout_ticks=limits.election_ticks,
-            random=draw.random,
+            random=partial(draw_between, draw),
         )
         self._timer_ms: int | None = None
         self._writes: list[Append] = []
