@@ -269,6 +269,8 @@ class Conversation:
             stream.attempts = 0
             stream._denial = None
             stream.answered(item.revision, value)
+        elif stream.closed and not stream.ends_itself:
+            self._notice(Cancel(item.id))  # The first may have arrived before the stream existed.
         if stream.done():
             self._streams.pop(item.id, None)
 

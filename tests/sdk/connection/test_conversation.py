@@ -59,6 +59,18 @@ def test_requests_of_one_turn_leave_in_one_frame(wire: Wire) -> None:
     assert not any(answer.done() for answer in answers)
 
 
+def test_a_stream_that_is_closed_while_it_opens_is_cancelled_once_it_exists(wire: Wire) -> None:
+    """A member that waits for a read before it opens a stream ignores an earlier cancellation."""
+    stream = MessageStream(topics.TopicSubscribe("default", ">"), credit=3)
+    wire.session.open(stream)
+    wire.send()
+    cancellation = kv.Cancel(stream.id)
+    wire.session.close(stream)
+    assert wire.session.take(wire.now), "the first cancellation is sent, and has no effect"
+    wire.receive(wire.answers.popleft())
+    assert [call.body for call in wire.session.queue] == [cancellation]
+
+
 def test_an_answer_reaches_its_call_in_any_order(wire: Wire) -> None:
     """Answers are matched to calls by id, in any order; unknown ids are ignored."""
     first, second = wire.get(b"a"), wire.get(b"b")
