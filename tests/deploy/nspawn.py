@@ -194,7 +194,7 @@ class Host:
                 stderr=file,
             )
         self._running.callback(process.wait)
-        self._running.callback(lambda: process.poll() is None and kill_tree(process.pid))
+        self._running.callback(lambda: kill_tree(process.pid) if process.poll() is None else None)
         return process
 
     def run(self, script: str) -> str:

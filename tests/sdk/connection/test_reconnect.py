@@ -16,6 +16,7 @@ from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
 from tests.releases.released import ROOT, unpack
 from tests.sdk.connection.slow_members import CLIENTS, Member, fleet_loses_its_member, play
 from tests.sdk.model import Cluster
+from tests.simulation.clock import VirtualLoop
 
 pytestmark = pytest.mark.own_authentication  # The model members have no ports to secure.
 
@@ -80,6 +81,7 @@ def test_a_member_that_makes_progress_causes_no_second_attempt() -> None:
 def keep_loop_busy(seconds: float) -> None:
     """Let each further iteration of the virtual loop take some time."""
     loop = asyncio.get_running_loop()
+    assert isinstance(loop, VirtualLoop)
     loop.now += seconds
     loop.call_later(0, keep_loop_busy, seconds)
 
