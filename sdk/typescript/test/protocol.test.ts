@@ -192,6 +192,22 @@ test("a lock that is released before its request is answered leaves no stream", 
   assert.deepEqual((await next("stream.cancel")).params, { stream: request.id });
 });
 
+test("a stream that is cancelled while it opens is cancelled once it exists", async (t) => {
+  const { cluster, next } = scripted(t);
+  const events: unknown[] = [];
+  const record = (event: unknown) => events.push(event);
+  const { connection } = await open(t, { endpoints: A });
+  const stream = connection.stream("cluster.watch", {}, { opened: record, item: record, ended: record });
+  const request = await next("cluster.watch");
+  stream.cancel();
+  await turn();
+  assert.deepEqual(cluster.requests, [], "the member would ignore a cancellation now");
+  request.item({});
+  request.answer(null);
+  assert.deepEqual((await next("stream.cancel")).params, { stream: request.id });
+  assert.deepEqual(events, []);
+});
+
 test("the clock counts a suspend, and where it can tell, ignores a wall clock that was set", () => {
   const HOUR = 3_600_000;
   const times = { monotonic: 0, wall: 0, uptime: 0 };

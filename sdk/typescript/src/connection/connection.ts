@@ -279,22 +279,27 @@ export class Connection {
     handlers: StreamHandlers<K>,
     options: Pick<CallOptions, "timeoutMs"> & { resumes?: boolean } = {},
   ): StreamHandle {
+    let isCancelled = false;
+    const cancel = () => {
+      isCancelled = true;
+      // A member that waits for a read before it opens a stream would ignore the cancellation until it has answered.
+      if (call.isSent && !call.isChange) return;
+      if (call.hasStream) this.#notify("stream.cancel", { stream: call.id });
+      this.#conversation.remove(call);
+    };
     const call = this.#submit({
       ...this.#describe(op, params, options),
       mode: modeOf(op),
       resumes: options.resumes,
-      resolve: (result, revision) => handlers.opened?.(result as Result<K>, revision),
-      item: (item) => handlers.item(item as Item<K>),
-      reject: (error) => handlers.ended(error as CoordinatorError),
+      resolve: (result, revision) => (isCancelled ? cancel() : handlers.opened?.(result as Result<K>, revision)),
+      item: (item) => isCancelled || handlers.item(item as Item<K>),
+      reject: (error) => isCancelled || handlers.ended(error as CoordinatorError),
     });
     return {
       credit: (amount) => {
         if (call.hasStream) this.#notify("stream.credit", { stream: call.id, amount });
       },
-      cancel: () => {
-        if (call.hasStream) this.#notify("stream.cancel", { stream: call.id });
-        this.#conversation.remove(call);
-      },
+      cancel,
       get mayBeApplied() {
         return call.mayBeApplied;
       },
