@@ -15,6 +15,7 @@ from websockets.sync.client import connect
 from websockets.typing import Subprotocol
 
 from coordinator.domains.topics.message_ids import IDS_MAX
+from coordinator.domains.topics.model import topic_key
 from coordinator.state.keyspace.history import EVENT_OVERHEAD_BYTES, TAIL_BYTES_MAX
 from coordinator_sdk.sync import Client
 from examples.order_system import common
@@ -26,6 +27,8 @@ BATCH = 100
 THREADS = 32
 ORDER_BYTES_MIN = 4 * (EVENT_OVERHEAD_BYTES + 128)
 """What the four changes of an imitated order count in the recent history."""
+TOPIC_NAMES = topic_key.cache_parameters()["maxsize"] or 0
+"""How many names each of a member's caches for topics holds."""
 
 
 def _for_new_names(count: int, function: Callable[[str], object]) -> None:
@@ -40,11 +43,15 @@ def fill_message_ids(root: Client) -> None:
 
 
 def fill_caches(root: Client) -> None:
-    """Fill the recent history and the caches of names, whose bounds no setting lowers.
+    """Fill the recent history, the events and the caches of names, which no setting limits.
 
     The history's size is an estimate, so its memory is constant only while the changes that enter
     resemble those that leave. That is why this imitates orders.
     """
+
+    def use_topic(name: str) -> None:
+        root.topics.publish(name, b"")
+        root.topics.delete(name)
 
     def order(name: str) -> None:
         key = f"ballast/{name}"
@@ -52,6 +59,7 @@ def fill_caches(root: Client) -> None:
             root.kv.put(key, name, guard=lock)
         root.kv.delete(key)
 
+    _for_new_names(TOPIC_NAMES, use_topic)
     _for_new_names(TAIL_BYTES_MAX // ORDER_BYTES_MIN, order)
 
 

@@ -9,13 +9,10 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
-import itertools
 import json
 import ssl
-import threading
 import uuid
-from collections.abc import AsyncIterator, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -31,8 +28,8 @@ from tests.support.waiting import PATIENCE_SECONDS
 
 USER = NAMESPACE = "churn"
 QUIET_GROUP = "quiet"
-ROUND_SECONDS = 2.0
-WAIT_MS = 300
+ROUNDS_PER_MEMBER = 3
+"""How many rounds run at the same time on each member."""
 LOCK = "/v3lockpb.Lock/Lock"
 
 
@@ -45,6 +42,7 @@ class Round:
     api_key: str
     certificate: tuple[str, str, str]
     context: ssl.SSLContext
+    wait_ms: int
 
     def __post_init__(self) -> None:
         self.name = f"n{uuid.uuid4().hex}"
@@ -78,10 +76,13 @@ class Round:
         finally:
             raw.writer.transport.abort()
 
+    async def _linger(self) -> None:
+        await asyncio.sleep(self.wait_ms / 1000)
+
     async def _sdk(self) -> None:
         async with self._client() as client:
             with contextlib.suppress(AcquireTimeout):
-                await client.locks.lock(self.name).acquire(timeout=WAIT_MS / 1000)
+                await client.locks.lock(self.name).acquire(timeout=self.wait_ms / 1000)
                 raise AssertionError("the lock has two holders")
 
     async def _named(self) -> None:
@@ -92,6 +93,7 @@ class Round:
             params = {"namespace": NAMESPACE, "name": self.name, "owner": "named", "follow": True}
             ticket = await socket.call("locks.acquire", params | {"session": session["session"]})
             assert ticket["state"] == "queued", ticket
+            await self._linger()
             await socket.call("sessions.close", {"session": session["session"]})
 
     async def _http(self) -> None:
@@ -99,7 +101,7 @@ class Round:
         async with self._raw(self.host, 2379, ssl=self.context) as raw:
             opened = await raw.request("POST", "/v1/sessions", {"ttl_ms": 60_000}, self.login)
             session = opened.json["session"]
-            wait = {"session": session, "timeout_ms": WAIT_MS}
+            wait = {"session": session, "timeout_ms": self.wait_ms}
             for path, body, status in (
                 (f"/v1/locks/{self.name}/acquire/wait", wait | {"owner": "http"}, 408),
                 (f"/v1/consumers/{QUIET_GROUP}/take/wait", wait, 200),
@@ -130,6 +132,7 @@ class Round:
             assert stream.status == 200, stream.body
             await socket.send(json.dumps(watch))
             assert json.loads(await socket.recv())["result"]["created"]
+            await self._linger()
             await connection.call("/etcdserverpb.Lease/LeaseRevoke", token, ID=holder)
             await waiting
             await connection.call("/etcdserverpb.Lease/LeaseRevoke", token, ID=waiter)
@@ -138,12 +141,12 @@ class Round:
         async with self._raw("127.0.0.1", self.agent_port) as raw:
             path = f"/v1/health/service/{self.name}"
             index = (await raw.request("GET", path)).headers["x-consul-index"]
-            answer = await raw.request("GET", f"{path}?index={index}&wait={WAIT_MS}ms")
+            answer = await raw.request("GET", f"{path}?index={index}&wait={self.wait_ms}ms")
             assert answer.status == 200, answer.body
 
 
 class Churn:
-    """Starts a round every `ROUND_SECONDS`, on one member after another.
+    """Runs rounds on all members. Between two calls of `run_batch`, no round is in progress.
 
     Attributes:
         rounds: How many rounds have completed.
@@ -151,7 +154,6 @@ class Churn:
 
     def __init__(self, site: Site, agent_port: int) -> None:
         self._site, self._agent_port = site, agent_port
-        self._is_ending = threading.Event()
         self.rounds = 0
         site.shell(f"""
             coordctl namespace add {NAMESPACE}
@@ -162,30 +164,18 @@ class Churn:
             root.consumers.set(QUIET_GROUP, QUIET_GROUP)
             self._api_key = root.auth.create_key(USER).secret
 
-    @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        """Run rounds during a block."""
-        with ThreadPoolExecutor(1) as thread:
-            self._repeating = thread.submit(asyncio.run, self._repeat())
-            try:
-                yield
-            finally:
-                self._is_ending.set()
-        self.check()
+    def run_batch(self, wait_ms: int) -> None:
+        """Run `ROUNDS_PER_MEMBER` rounds on each member, in which each wait takes ``wait_ms``."""
+        asyncio.run(self._run_batch(wait_ms))
 
-    def check(self) -> None:
-        """Raise the error of a round that has failed, if any."""
-        if self._repeating.done():
-            self._repeating.result()
-
-    async def _repeat(self) -> None:
+    async def _run_batch(self, wait_ms: int) -> None:
         ca, cert, key = certificate = self._site.certificate(USER)
         context = ssl.create_default_context(cafile=ca)
         context.load_cert_chain(cert, key)
-        for host in itertools.cycle(self._site.hosts):
-            round = Round(host, self._agent_port, self._api_key, certificate, context)
-            async with asyncio.timeout(PATIENCE_SECONDS):
-                await asyncio.gather(round.run(), asyncio.sleep(ROUND_SECONDS))
-            self.rounds += 1
-            if self._is_ending.is_set():
-                return
+        rounds = [
+            Round(host, self._agent_port, self._api_key, certificate, context, wait_ms)
+            for host in self._site.hosts * ROUNDS_PER_MEMBER
+        ]
+        async with asyncio.timeout(2 * wait_ms / 1000 + PATIENCE_SECONDS):
+            await asyncio.gather(*(round.run() for round in rounds))
+        self.rounds += len(rounds)

@@ -25,9 +25,13 @@ class Growth:
         self.samples: dict[str, list[int]] = defaultdict(list)
 
     def sample(self, processes: dict[str, psutil.Process], folders: dict[str, Path]) -> None:
-        """Measure processes and folders."""
+        """Measure processes and folders.
+
+        Memory excludes the pages of mapped files, which the kernel drops and reloads at will.
+        """
         for name, process in processes.items():
-            self.samples[name + MEMORY].append(process.memory_info().rss >> 10)
+            memory = process.memory_info()
+            self.samples[name + MEMORY].append((memory.rss - memory.shared) >> 10)
             self.samples[f"{name} descriptors"].append(process.num_fds())
         for name, folder in folders.items():
             size = 0

@@ -16,6 +16,8 @@ from tests.drill.production.workload import Workload
 WARM_UP_STEPS, SAMPLES = 20, 40
 HOUR_SECONDS = 3600
 MEGABYTES_PER_HOUR_MAX = 5.0
+WAIT_MS, SHORT_WAIT_MS = 7000, 300
+"""A request must outlive a few young collections, or those would free the cycles that it leaves."""
 
 
 class Soak:
@@ -29,7 +31,7 @@ class Soak:
     def run_short(self) -> list[str]:
         """Return what grows fast; the caches have no time to fill."""
         growth = Growth(step_kib=4096)
-        self._run(growth, warm_up=[0], samples=[0] * 8)
+        self._run(growth, warm_up=[0], samples=[0] * 8, wait_ms=SHORT_WAIT_MS)
         # Clients are still opening standbys to the new member.
         return growth.problems(descriptors=10)
 
@@ -40,7 +42,7 @@ class Soak:
         middle = max(now, began + seconds / 2)
         growth = Growth(step_kib=1024)
         warm_up = _moments(now, middle, WARM_UP_STEPS)
-        self._run(growth, warm_up, _moments(middle, middle + seconds / 2, SAMPLES))
+        self._run(growth, warm_up, _moments(middle, middle + seconds / 2, SAMPLES), WAIT_MS)
         rates = growth.megabytes_per_hour(seconds / 2)
         self.figures["megabytes_per_hour"] = rates
         # In a shorter run, one step of the allocator would exceed the limit.
@@ -53,16 +55,19 @@ class Soak:
             f"{name} grows by {rate} MB an hour" for name, rate in too_fast.items()
         ]
 
-    def _run(self, growth: Growth, warm_up: list[float], samples: list[float]) -> None:
+    def _run(
+        self, growth: Growth, warm_up: list[float], samples: list[float], wait_ms: int
+    ) -> None:
         site = self._site
         folders = {host: site.state_folder(host) for host in site.hosts}
         folders["applications"] = self._workload.folder
-        with busy_subscriber(site) as send_credits, self._churn.running():
+        with busy_subscriber(site) as send_credits:
             for number, moment in enumerate([*warm_up, *samples]):
-                time.sleep(max(0, moment - time.monotonic()))
+                self._churn.run_batch(wait_ms)
+                while time.monotonic() < moment:
+                    self._churn.run_batch(wait_ms)
                 send_credits()
                 self._ledger.archive(self._root)
-                self._churn.check()
                 if number >= len(warm_up):
                     members = {host: site.member(host) for host in site.hosts}
                     growth.sample(members | self._workload.processes(), folders)

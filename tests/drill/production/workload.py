@@ -111,7 +111,8 @@ class Workload:
         block_until("the agent", lambda: is_taken(agent))
         address = f"127.0.0.1:{agent}"
         self._start("shipping", "python -m order_system.shipping", CONSUL_HTTP_ADDR=address)
-        self._start("checkout", "node order_system/checkout.mjs")
+        # By default, V8 lets garbage accumulate for hours, which would look like growth.
+        self._start("checkout", "node --optimize-for-size order_system/checkout.mjs")
 
     def _start(self, name: str, command: str, **variables: str) -> None:
         site, user = self._site, name.partition("-")[0]
