@@ -56,7 +56,8 @@ def test_only_steady_growth_counts():
 def test_growth_per_hour_compares_the_first_and_last_quarter():
     growth = Growth(step_kib=10)
     growth.samples = {"a memory KiB": [1000, 9000, 0, 0, 0, 0, 9000, 4000], "a disk KiB": [0] * 8}
-    assert growth.megabytes_per_hour(seconds=1800) == {"a": 8.2}
+    growth.moments = list(range(0, 1800, 225))
+    assert growth.megabytes_per_hour() == {"a": 8.2}
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections import defaultdict
 from itertools import pairwise
 from pathlib import Path
@@ -23,12 +24,14 @@ class Growth:
     def __init__(self, step_kib: int) -> None:
         self._step_kib = step_kib
         self.samples: dict[str, list[int]] = defaultdict(list)
+        self.moments: list[float] = []
 
     def sample(self, processes: dict[str, psutil.Process], folders: dict[str, Path]) -> None:
         """Measure processes and folders.
 
         Memory excludes the pages of mapped files, which the kernel drops and reloads at will.
         """
+        self.moments.append(time.monotonic())
         for name, process in processes.items():
             memory = process.memory_info()
             self.samples[name + MEMORY].append((memory.rss - memory.shared) >> 10)
@@ -48,9 +51,10 @@ class Growth:
             if (size := len(values) // PARTS)
         }
 
-    def megabytes_per_hour(self, seconds: float) -> dict[str, float]:
-        """Return how fast each process's minimum of memory rose, if sampling took ``seconds``."""
-        hours = seconds / 3600 * (PARTS - 1) / PARTS
+    def megabytes_per_hour(self) -> dict[str, float]:
+        """Return how fast each process's minimum of memory rose between the outer quarters."""
+        last_quarter = len(self.moments) // PARTS * (PARTS - 1)
+        hours = (self.moments[last_quarter] - self.moments[0]) / 3600
         return {
             name.removesuffix(MEMORY): round((minima[-1] - minima[0]) * 1024 / 1e6 / hours, 1)
             for name, minima in self.minima().items()

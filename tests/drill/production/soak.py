@@ -43,7 +43,7 @@ class Soak:
         growth = Growth(step_kib=1024)
         warm_up = _moments(now, middle, WARM_UP_STEPS)
         self._run(growth, warm_up, _moments(middle, middle + seconds / 2, SAMPLES), WAIT_MS)
-        rates = growth.megabytes_per_hour(seconds / 2)
+        rates = growth.megabytes_per_hour()
         self.figures["megabytes_per_hour"] = rates
         # In a shorter run, one step of the allocator would exceed the limit.
         too_fast = {
