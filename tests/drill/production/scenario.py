@@ -145,7 +145,7 @@ class Rehearsal:
         self.ledger.audit(self.root)
 
     def seconds_until(self, share: float) -> float:
-        """Return the time until a share of the rehearsal has passed."""
+        """Return the time until the rehearsal has lasted for a share of the soak's length."""
         return max(0, self.began + share * self.seconds - time.monotonic())
 
     def leader(self) -> str:
@@ -326,7 +326,7 @@ class Rehearsal:
     def soak(self) -> None:
         """Measure all processes while none restarts, after a time for their caches to fill."""
         soak = Soak(self.site, self.root, self.workload, self.ledger)
-        self.violations += soak.run_short() if self.is_short else soak.run(self.began, self.seconds)
+        self.violations += soak.run_short() if self.is_short else soak.run(self.seconds)
         self.figures |= soak.figures
         self.figures |= {"members": self.site.hosts, "orders": len(self.ledger.placed())}
 

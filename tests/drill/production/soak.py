@@ -35,8 +35,13 @@ class Soak:
         # Clients are still opening standbys to the new member.
         return growth.problems(descriptors=10)
 
-    def run(self, began: float, seconds: float) -> list[str]:
-        """Return what grows in the second half of a rehearsal, given its start and length."""
+    def run(self, seconds: float) -> list[str]:
+        """Return what grows in the second half of a soak of the given length.
+
+        In the first half, the workload's changes replace those that filled the recent history.
+        They have other sizes, so the allocator needs more memory until that is done.
+        """
+        began = time.monotonic()
         fill_caches(self._root)
         now = time.monotonic()
         middle = max(now, began + seconds / 2)
