@@ -503,6 +503,7 @@ class Registration(WarnsIfUnused):
             else:
                 if self.state == REGISTERED:
                     self._report("registered_again", f"{self._label} is registered again")
+                return  # If the new session is lost too, `session_lost` has started another task.
 
     def _on_cluster_replaced(self) -> None:
         """Register in the new cluster at once, without waiting for the session to expire."""

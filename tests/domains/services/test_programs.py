@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -12,7 +13,7 @@ import pytest_asyncio
 
 from coordinator.domains.services.api import API
 from coordinator_sdk import Client, InvalidRequest, NotFound, Registration, SessionNotFound
-from coordinator_sdk.protocol.services import ServiceDeregister
+from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegisterResult
 from coordinator_sdk.web import ServedPort
 from tests.support.member import Running, running
 from tests.support.waiting import until
@@ -233,4 +234,32 @@ async def test_a_cancelled_registration_can_be_retried(client: Client, other: Cl
     await asyncio.wait([task])
     await registration
     assert await found(other) == [(80, "passing")]
+    await registration.deregister()
+
+
+async def test_a_session_that_ends_while_an_instance_registers_again(
+    client: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The instance registers once more, and only that is reported as a success."""
+    caplog.set_level(logging.INFO)
+    registration = await register(client, 1)
+    send, sent = registration._send_register, []
+
+    async def send_and_lose_the_first_session() -> ServiceRegisterResult:
+        sent.append(await send())
+        if len(sent) == 1:
+            (await registration._sessions._borrow(registration._ttl))._end("it expired")
+        return sent[-1]
+
+    monkeypatch.setattr(registration, "_send_register", send_and_lose_the_first_session)
+    assert registration._session is not None
+    registration._session._end("it expired")
+    await until(
+        lambda: (
+            len(sent) > 1
+            and not [each for each in asyncio.all_tasks() if each.get_name() == "register-again"]
+        )
+    )
+    assert (len(sent), caplog.text.count("is registered again")) == (2, 1)
+    assert await found(client) == [(1, "passing")]
     await registration.deregister()
