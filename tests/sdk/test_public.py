@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import importlib
 import inspect
 import subprocess
 import sys
@@ -121,3 +122,10 @@ def test_no_repr_shows_a_secret(credential: Any) -> None:
         assert SECRET not in str(shown)
         assert SECRET not in f"{shown!r:>200}"
     assert type(credential).__name__ in repr(credential)
+
+
+@pytest.mark.parametrize("name", ["services", "locks", "elections", "topics"])
+def test_a_protocol_module_lists_its_own_requests(name: str) -> None:
+    """Earlier releases had this list in each module."""
+    module = importlib.import_module(f"coordinator_sdk.protocol.{name}")
+    assert {kind.__module__ for kind in module.REQUESTS} == {module.__name__}

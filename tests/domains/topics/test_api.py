@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -233,6 +235,55 @@ async def test_a_topic_is_shown_and_read(small):
         with pytest.raises(NotFound):
             connection.ask(body)
     assert connection.ask(TopicList(NS)).topics == []
+
+
+async def test_an_empty_topic_is_shown_without_messages(small):
+    connection = small.connect()
+    connection.ask(TopicCreate(NS, "a"))
+    shown = connection.ask(TopicGet(NS, "a"))
+    assert (shown.first_sequence, shown.last_sequence, shown.messages, shown.bytes) == (1, 0, 0, 0)
+    assert (shown.rule, shown.max_idle_ms) == ("", 0)
+
+
+async def test_a_subscription_cannot_resume_within_revisions_that_a_failover_lost(small):
+    """The revisions on either side of the lost range are valid."""
+    for _ in range(20):
+        publish(small)
+    small.node.keyspace.log.gaps.append((10, 15))
+    connection = small.connect()
+    for revision in (10, 11, 13, 14, 15):
+        for start in ({"start": "revision", "position": revision}, {"seen_revision": revision}):
+            id = connection.send_request(TopicSubscribe(NS, "a", **start))
+            assert (id in connection.failures) == (revision in (11, 13)), start
+
+
+async def test_a_visitor_is_charged_for_the_topics_of_a_subscription(small):
+    """Each needs a position, and while it is replayed also a cursor."""
+    for topic in "abcde":
+        publish(small, topic)
+    connection, charges = small.connect(), []
+    connection.quota_use = Mock(is_visitor=True, charge=lambda id, size: charges.append(size))
+    request = TopicSubscribe(NS, ">", "earliest", after={"a": 1, "b": 1}, credit=1)
+    id = connection.send_request(request)
+    await until(lambda: sequences(connection, id))
+    positions = 3 * subscriptions.POSITION_BYTES
+    assert sum(charges[1:]) == positions + 5 * subscriptions.CURSOR_BYTES
+    connection.give_credit(id, 10)
+    await until(lambda: len(sequences(connection, id)) == 3)
+    assert sum(charges[1:]) == positions
+
+
+async def test_the_examples_of_the_routes_are_valid_requests(small):
+    """They may name things that do not exist."""
+    async with small.http() as http:
+        for route in (each.route for each in api.API.operations.values()):
+            if route is None or not route.example:
+                continue
+            method, template = route.place.split()
+            path = "/v1" + re.sub(r"\{.+?\}", "1", template)
+            response = await http.request(method, path, json=route.example)
+            assert response.status_code != 400, (path, response.text)
+        assert (await http.get("/v1/consumers/1")).is_success
 
 
 async def test_a_read_is_bounded_in_bytes(small, monkeypatch):

@@ -21,8 +21,6 @@ from tests.domains.topics.bench import NS, Bench
 from tests.domains.topics.subscriber import NAMES, Subscriber
 from tests.support.steps import steps_of
 
-pytestmark = pytest.mark.medium
-
 MANY = 600
 """More topics than two steps open."""
 
@@ -44,6 +42,7 @@ def turns_until_live(bench: Bench) -> int:
     raise AssertionError("catching up does not end")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("start", ["earliest", "last", "revision", "sequence", "time"])
 def test_every_start_goes_live_while_writes_continue(start: str) -> None:
     bench = with_topics(MANY)
@@ -75,6 +74,7 @@ def test_short_replays_share_a_turn_until_its_time_is_spent() -> None:
     assert turns_until_live(bench) == 2
 
 
+@pytest.mark.medium
 def test_catching_up_outruns_turns_that_change_more_topics_than_a_step_opens() -> None:
     bench = with_topics(MANY)
     now = 0.0
@@ -109,6 +109,7 @@ def test_a_long_wait_does_not_earn_replays_an_unbounded_turn() -> None:
     assert left
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("cause", ["reconnect", "burst"])
 def test_the_cost_of_catching_up_is_independent_of_idle_topics(cause: str) -> None:
     def cost(topics: int) -> int:
@@ -185,6 +186,7 @@ def test_a_removal_during_a_round_is_reported_before_later_messages(
     assert bench.items(subscription)[-1].messages[-1].topic == "b"
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(12))
 def test_every_message_is_received_once_or_was_removed(seed: int) -> None:
     """Writes, deletions, reconnects and restarts happen between any two steps of a replay."""

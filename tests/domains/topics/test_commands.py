@@ -421,3 +421,26 @@ class Topic(RuleBasedStateMachine):
 
 Topic.TestCase.settings = settings(max_examples=25, stateful_step_count=30)
 TestTopic = pytest.mark.medium(Topic.TestCase)
+
+
+def test_a_released_command_keeps_its_first_format():
+    """Members of two releases would otherwise disagree on whether an entry applies."""
+    formats = {kind.__name__: command.since for kind, command in DOMAIN.commands.items()}
+    assert {name for name, since in formats.items() if since == 8} == {
+        "RetentionRuleSet",
+        "RetentionRuleDelete",
+    }
+    assert {name for name, since in formats.items() if since == 5} == {
+        "ConsumerGroupSet",
+        "ConsumerGroupRemove",
+        "ConsumerGroupRewind",
+        "MessageTake",
+        "MessageSettle",
+        "MessageComplete",
+        "DeadLetterReplay",
+        "DeadLetterDrop",
+        "PlannedMessageCancel",
+        "PlannedMessagesPublish",
+        "PlannedMessagesMove",
+        "TopicPublishMany",
+    }

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from coordinator.domains import apis
-from coordinator_sdk.errors import InvalidRequest, PermissionDenied
+from coordinator.domains.topics.consumers import holding, operations, records, rules
+from coordinator_sdk.errors import Exhausted, InvalidRequest, PermissionDenied
 from coordinator_sdk.protocol.auth import AuthInit, DomainPermission
 from coordinator_sdk.protocol.consumers import (
+    ConsumerGroupList,
     ConsumerGroupSet,
     DeadLetterList,
     InFlightList,
@@ -20,7 +25,9 @@ from coordinator_sdk.protocol.consumers import (
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.api.people import ROOT, allow, ask
+from tests.domains.fake_txn import whole
 from tests.domains.small_node import Small
+from tests.domains.topics.billing import Billing
 from tests.support.member import running
 
 GROUP = "default", "billing"
@@ -87,3 +94,58 @@ async def test_a_header_filter_is_limited_in_bytes(tmp_path: Path) -> None:
         await ask(member, "", ConsumerGroupSet(*GROUP, "orders", headers=headers))
         with pytest.raises(InvalidRequest, match="headers: names and values must be at most"):
             await ask(member, "", ConsumerGroupSet(*GROUP, headers=headers | {"e": "x" * 4000}))
+
+
+@pytest.mark.parametrize(
+    ("field", "lowest", "highest"),
+    [
+        ("ack_within_ms", operations.ACK_WITHIN_MS_MIN, operations.ACK_WITHIN_MS_MAX),
+        ("tries", 1, operations.TRIES_MAX),
+        ("backoff_ms", 0, operations.DELAY_MS_MAX),
+        ("backoff_max_ms", 0, operations.DELAY_MS_MAX),
+    ],
+)
+async def test_a_setting_is_accepted_only_within_its_range(
+    small: Small, field: str, lowest: int, highest: int
+) -> None:
+    connection, group = small.connect(), ConsumerGroupSet(*GROUP, "orders")
+    for value in (lowest, highest):
+        connection.ask(replace(group, **{field: value}))
+    for value in (lowest - 1, highest + 1):
+        with pytest.raises(InvalidRequest, match=f"^{field}: "):
+            connection.ask(replace(group, **{field: value}))
+
+
+async def test_each_user_has_a_limit_of_work_queues(
+    small: Small, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(holding, "WORK_QUEUES_PER_USER_MAX", 2)
+    for user in ("bob", "ann", "cid"):
+        queues = [
+            ConsumerGroupSet("default", name, name, hold=True)
+            for name in (f"{user}{n}" for n in range(3))
+        ]
+        for queue in queues[:2]:
+            small.node.execute(queue, actor=user)
+        with pytest.raises(Exhausted, match="one user may make at most 2 work queues"):
+            small.node.execute(queues[2], actor=user)
+
+
+@pytest.mark.parametrize("is_dormant", [False, True])
+def test_a_group_is_listed_without_the_dormant_patterns_that_a_user_may_not_read(
+    monkeypatch: pytest.MonkeyPatch, is_dormant: bool
+) -> None:
+    """A pattern that is in use hides the whole group."""
+    billing = Billing()
+    for pattern in ("orders", "refunds"):
+        billing.set(pattern, joins=True)
+    for _ in range(3 * is_dormant):
+        billing.fire("attendance")
+        billing.drain(pattern="orders")
+    monkeypatch.setattr(rules, "may_read_pattern", lambda _, namespace, each: each == "orders")
+    request = ConsumerGroupList("default")
+    listed = SimpleNamespace(groups=whole(records.group_list(billing, request)))
+    rules._hide(Mock(get=billing.get), request, listed)
+    assert [(each.pattern, each.patterns) for each in listed.groups] == [
+        ("orders", [])
+    ] * is_dormant

@@ -6,9 +6,11 @@ import random
 from typing import Any
 from unittest import mock
 
+import msgspec
 import pytest
 
 from coordinator.domains.topics import model
+from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import (
     deferred,
     deleted_topics,
@@ -20,7 +22,7 @@ from coordinator.domains.topics.consumers.backlog import TOPICS_PER_SURVEY
 from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PATTERNS_MAX
 from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
-from coordinator.domains.topics.plain_publishes import TopicEnd
+from coordinator.domains.topics.plain_publishes import TopicEnd, plain_publishes
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.entry import EntryTxn
@@ -37,7 +39,7 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete
+from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
 from tests.domains.fake_txn import whole
 from tests.domains.topics.billing import GROUP, NS, Billing, Message, places
 
@@ -315,7 +317,6 @@ def finish_deferred(billing: Billing) -> None:
     assert deferred.KIND not in billing.kinds()
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("headers", [{}, {"kind": "x"}])
 def test_a_batch_for_many_groups_is_indexed_in_slices(
     billing: Billing, headers: dict[str, str]
@@ -334,7 +335,6 @@ def test_a_batch_for_many_groups_is_indexed_in_slices(
     assert billing.group.missed == 0
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("passed_by", ["rewind", "take"])
 def test_a_deferred_message_is_not_queued_for_a_group_that_has_passed_it(
     billing: Billing, passed_by: str
@@ -371,6 +371,40 @@ def test_a_deferred_message_that_is_removed_is_a_gap(billing: Billing) -> None:
     finish_deferred(billing)
     assert billing.drain() == [*published[:-1], later]
     assert billing.group.missed == 1
+
+
+@pytest.mark.parametrize(
+    "retention",
+    [
+        Retention(),
+        Retention(max_messages=5),
+        Retention(max_bytes=5 * model.message_bytes(bytes(10), {})),
+    ],
+)
+def test_the_fast_path_writes_what_a_publish_would(billing: Billing, retention: Retention) -> None:
+    """It takes every plain publish of a run, and pushes out the same old messages."""
+    billing.apply(TopicCreate(NS, "orders.a", retention))
+    for _ in range(5):
+        billing.publish(size=10)
+    commands = [TopicPublish(NS, "orders.a", bytes(size)) for size in (10, 15, 5)]
+    write = plain_publishes(BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM]))
+    writes = [write(each, billing.published + n) for n, each in enumerate(commands, 1)]
+    for command, written in zip(commands, writes, strict=True):
+        assert written is not None
+        key, value, result, pushed_out = written
+        before = billing.keys
+        assert billing.apply(command) == result
+        assert billing.live[key].value == value
+        assert list(pushed_out) == [each for each in before if each not in billing.keys]
+
+
+def test_the_fast_path_ends_before_it_would_push_out_its_own_messages(billing: Billing) -> None:
+    billing.apply(TopicCreate(NS, "orders.a", Retention(max_messages=4)))
+    for _ in range(4):
+        billing.publish()
+    write = plain_publishes(BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM]))
+    writes = [write(TopicPublish(NS, "orders.a", b""), billing.published + n) for n in (1, 2, 3, 4)]
+    assert [each is not None for each in writes] == [True, True, True, False]
 
 
 def test_unstarted_messages_return_to_the_front(billing: Billing) -> None:
@@ -499,6 +533,24 @@ def test_a_busy_consumer_gets_no_suspect_in_format_6(billing: Billing) -> None:
     assert not billing.take().token
     billing.settle(busy, done=[0])
     assert places(billing.take()) == [suspect]
+
+
+@pytest.mark.parametrize(("idle", "other"), [(3, 4), (4, 3)])
+def test_a_suspect_concerns_only_its_own_consumer_in_format_6(
+    billing: Billing, idle: int, other: int
+) -> None:
+    """An idle consumer gets it while another is busy, and the other one keeps getting messages."""
+    billing.format = 6
+    billing.set(tries=2)
+    suspect = billing.publish()
+    billing.take(2)
+    billing.publish()
+    billing.take(other)
+    billing.end_session(2)
+    assert places(billing.take(idle)) == [suspect]
+    later = billing.publish()
+    assert not billing.take(idle).token
+    assert places(billing.take(other)) == [later]
 
 
 # ---------------------------------------------------------------- dead letters and gaps
@@ -738,6 +790,28 @@ def test_an_abandoned_pattern_blocks_nothing_and_loses_nothing(
     assert billing.group.waiting == 0
 
 
+def test_an_abandoned_pattern_is_removed_after_a_day(billing: Billing) -> None:
+    billing.set("orders.>", joins=True)
+    billing.set("refunds.>", joins=True)
+    [interval_ms] = billing.timers_of("attendance").values()
+    assert ABSENCES_MAX * interval_ms == 24 * 3_600_000
+
+
+def test_a_wider_pattern_reports_what_the_group_has_already_missed(billing: Billing) -> None:
+    """The gap begins after the last message that the group has read."""
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 2, 0)))
+    billing.set("orders.a")
+    for _ in range(2):
+        billing.publish()
+    billing.drain()
+    messages = [billing.publish() for _ in range(4)]
+    billing.set("orders.>")
+    billing.fire("tidy")
+    taken = billing.take()
+    assert (places(taken), ranges(taken.gaps)) == (messages[2:], [(3, 4)])
+    assert billing.group.missed == 2
+
+
 def test_setting_the_pattern_replaces_all_others(billing: Billing) -> None:
     """Their holds and index records go; the number of patterns is bounded."""
     billing.apply(TopicCreate(NS, "t0.a", Retention(0, 1, 0)))
@@ -770,6 +844,46 @@ def test_a_group_of_format_5_carries_on(billing: Billing) -> None:
     assert billing.drain(pattern="orders.>") == unread
     billing.fire("later")
     assert billing.drain(pattern="orders.>") == [first, parked]
+
+
+def test_format_5_stores_messages_with_the_ten_fields_of_its_release(billing: Billing) -> None:
+    """Members of that release must compute the same records."""
+    billing.format = 5
+    billing.set()
+    billing.publish()
+    billing.take()
+    [batch] = billing.scan(*records.all_of("batch", NS, GROUP, billing.group.created_revision))
+    assert [len(item) for item in msgspec.msgpack.decode(batch.value)] == [10]
+
+
+def test_a_removed_group_leaves_no_timer_of_its_batches(billing: Billing) -> None:
+    billing.set()
+    billing.publish()
+    billing.take()
+    assert billing.timers_of("within")
+    billing.apply(ConsumerGroupRemove(NS, GROUP))
+    billing.fire("remove")
+    assert not billing.timers_of("within")
+
+
+def test_a_restored_group_resumes_its_checks_and_retries(billing: Billing) -> None:
+    """Timers are not part of the history."""
+    billing.set("orders.>", joins=True)
+    billing.set("refunds.>", joins=True)
+    message = billing.publish()
+    billing.settle(billing.take(pattern="orders.>"), back=[GivenBack(0, delay_ms=60_000)])
+    kinds = dict(
+        zip(billing.kinds(), [key for key in billing.keys if b"topics" in key], strict=True)
+    )
+    assert DOMAIN.on_return is not None
+    with billing.entry() as txn:
+        for key in billing.timers:
+            txn.cancel_timer(key)
+        for kind in ("group", "later"):
+            DOMAIN.on_return(txn, billing.live[kinds[kind]])
+    assert billing.timers_of("attendance")
+    billing.fire("later")
+    assert billing.drain(pattern="orders.>") == [message]
 
 
 def test_operators_see_what_is_in_flight_and_what_waits(billing: Billing) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -185,3 +186,16 @@ def test_missed_messages_are_counted_once_and_without_a_consumer(pattern: str) -
         machine.counted()
         (group,) = whole(records.group_list(machine, ConsumerGroupList(NS)))
         assert group.missed == machine.tally.lost["missed"] == missed
+
+
+def test_the_age_of_the_oldest_unread_message_is_in_seconds() -> None:
+    machine = Counted()
+    node: Any = SimpleNamespace(
+        machine=machine.state, replica=SimpleNamespace(wall_ms=machine.clock_ms + 2500)
+    )
+    machine.apply(ConsumerGroupSet(NS, "billing", "orders"))
+    machine.counted()
+    assert machine.tally._oldest_seconds(node) == 0
+    machine.apply(TopicPublish(NS, "orders", b""))
+    machine.counted()
+    assert machine.tally._oldest_seconds(node) == 2.5

@@ -15,6 +15,8 @@ from coordinator.domains.topics.planned.due_messages import (
     ENTRIES_MAX,
     DueMessages,
 )
+from coordinator.domains.topics.planned.totals import PlannedTally
+from coordinator.wire import systemkey
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.domains.small_node import BEGIN_MS, SmallLeader
@@ -139,3 +141,17 @@ def test_a_stalled_cluster_clock_does_not_extend_a_delay(leader: Leader) -> None
     leader.tick(999)
     leader.tick(1)
     assert leader.published == 1
+
+
+def test_planned_messages_are_counted_until_they_are_published(leader: Leader) -> None:
+    tally, before = PlannedTally(), leader.revision
+    leader.plan_many(2, delay_ms=1000)
+    leader.plan(delay_ms=HOUR_MS)
+    leader.tick(2000)
+    counts = []
+    for revision in range(before + 1, leader.revision + 1):
+        for _, event in leader.keyspace.log.events(revision) or []:
+            if (kind := systemkey.unpack(event.kv.key)[2]) in tally.kinds:
+                tally.change(str(kind), event.prev_kv, event.kv if event.kv.version else None)
+        counts.append(tally.planned)
+    assert counts == [2, 3, 1]

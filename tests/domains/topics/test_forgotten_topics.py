@@ -14,7 +14,6 @@ from tests.domains.topics.bench import NS, Bench
 from tests.domains.topics.forgetting import churn, forget
 from tests.domains.topics.subscriber import Subscriber
 
-pytestmark = pytest.mark.medium
 TOPIC, PATTERN = "orders.a", "orders.>"
 
 
@@ -23,6 +22,12 @@ def gaps_of(bench: Bench, pattern: str, **start: Any) -> list[TopicGap]:
     subscription = bench.subscribe(pattern, **start)
     bench.settle()
     return bench.gaps(subscription)
+
+
+def few_traces(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `churn` cheap."""
+    monkeypatch.setattr(traces, "TRACES_MAX", 4)
+    monkeypatch.setattr(traces, "TRACES_KEPT", 2)
 
 
 @pytest.mark.parametrize("pattern", [TOPIC, PATTERN])
@@ -101,6 +106,7 @@ def test_a_last_message_that_is_removed_before_delivery_is_a_gap(is_deleted: boo
     assert bench.gaps(subscription) == [TopicGap(TOPIC, 3, 1)]
 
 
+@pytest.mark.medium
 def test_traces_and_summaries_are_bounded_for_any_names() -> None:
     bench = Bench()
     for template in ("{}", "{}.a", "a.{}.b", "a.b.c.d.e.{}"):
@@ -115,3 +121,106 @@ def test_an_older_format_leaves_no_trace() -> None:
     bench.publish(TOPIC)
     forget(bench, TOPIC)
     assert bench.machine.keys == [model.floor_key(NS)]
+
+
+@pytest.mark.parametrize("pattern", [TOPIC, PATTERN])
+@pytest.mark.parametrize("is_summarized", [False, True])
+def test_a_forgotten_message_is_a_gap_only_for_those_who_wanted_it(
+    monkeypatch: pytest.MonkeyPatch, pattern: str, is_summarized: bool
+) -> None:
+    """Each start is tried just before and at the last message, which has the sequence 3."""
+    few_traces(monkeypatch)
+    bench = Bench()
+    *_, before, last = (bench.publish(TOPIC) for _ in range(3))
+    forget(bench, TOPIC)
+    if is_summarized:
+        churn(bench)
+    starts: list[tuple[dict[str, Any], bool]] = [
+        ({"start": "earliest", "after": {TOPIC: 2}}, True),
+        ({"start": "earliest", "after": {TOPIC: 3}}, False),
+        ({"start": "revision", "position": before}, True),
+        ({"start": "revision", "position": last}, False),
+        ({"start": "sequence", "position": 3}, True),
+        ({"start": "sequence", "position": 4}, False),
+        ({"start": "last", "position": last}, True),
+        ({"start": "last"}, False),
+        ({"start": "latest"}, False),
+        ({"start": "earliest"}, False),
+        ({"start": "earliest", "ready_revision": last}, True),
+        ({"start": "earliest", "ready_revision": last, "seen_revision": before}, True),
+        ({"start": "earliest", "ready_revision": before, "seen_revision": last}, False),
+    ]
+    if is_summarized:
+        starts.append(({"start": "earliest", "after": {TOPIC: 4}}, False))
+    for start, is_gap in starts:
+        topics = [gap.topic for gap in gaps_of(bench, pattern, **start)]
+        assert topics == [pattern if is_summarized else TOPIC] * is_gap, start
+
+
+@pytest.mark.parametrize("is_retained", [False, True])
+def test_a_position_in_another_topic_rules_out_an_older_loss(
+    monkeypatch: pytest.MonkeyPatch, is_retained: bool
+) -> None:
+    """Messages arrive in the order of their revisions, so the client has had all earlier ones."""
+    few_traces(monkeypatch)
+    bench = Bench()
+    bench.machine.apply(TopicCreate(NS, TOPIC, Retention(max_messages=9 if is_retained else 1)))
+    since = {"start": "revision", "position": bench.publish(TOPIC)}
+    bench.publish(TOPIC)
+    bench.publish("orders.old")
+    bench.publish(TOPIC)
+    bench.publish(TOPIC)
+    forget(bench, "orders.old")
+    churn(bench)
+    for position, is_gap in ((2, True), (3, False), (4, False)):
+        gaps = gaps_of(bench, PATTERN, after={TOPIC: position}, **since)
+        assert (PATTERN in [gap.topic for gap in gaps]) == is_gap, position
+
+
+@pytest.mark.parametrize("name", ["a", "a.b.c.d.e", "a.b.c.d.e.f.g.h"])
+def test_a_summary_covers_names_of_any_length(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    few_traces(monkeypatch)
+    bench = Bench()
+    for _ in range(2):
+        bench.publish(name)
+    forget(bench, name)
+    churn(bench)
+    assert gaps_of(bench, name, start="earliest", after={name: 1}) == [TopicGap(name, 3, 1)]
+
+
+def test_a_summary_concerns_a_recreated_topic_only_up_to_its_creation(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Other topics under the same summary may have had more messages, and later ones."""
+    few_traces(monkeypatch)
+    monkeypatch.setattr(traces, "LITERAL_TOKENS_MAX", 1)
+    bench = Bench()
+    before, _ = bench.publish(TOPIC), bench.publish(TOPIC)
+    forget(bench, TOPIC)
+    churn(bench)
+    created = bench.publish(TOPIC)
+    for _ in range(5):
+        bench.publish("orders.b")
+    forget(bench, "orders.b")
+    churn(bench)
+    record = model.read_topic(bench.machine, NS, TOPIC)
+    assert record is not None
+    gap = TopicGap(TOPIC, record.origin, 1)
+    assert gaps_of(bench, TOPIC, start="earliest", after={TOPIC: 1}) == [gap]
+    assert not gaps_of(bench, TOPIC, start="earliest", after={TOPIC: record.origin - 1})
+    assert gaps_of(bench, TOPIC, start="revision", position=before)
+    assert not gaps_of(bench, TOPIC, start="revision", position=created - 1)
+    assert not gaps_of(bench, TOPIC, start="last", position=created - 1)
+
+
+def test_a_topic_that_returns_after_its_gap_is_followed_from_its_first_message() -> None:
+    bench = Bench()
+    for _ in range(2):
+        bench.publish(TOPIC)
+    forget(bench, TOPIC)
+    subscription = bench.subscribe(TOPIC, start="earliest", after={TOPIC: 1})
+    bench.settle()
+    bench.publish(TOPIC)
+    bench.settle()
+    assert bench.gaps(subscription) == [TopicGap(TOPIC, 3, 1)]
+    assert bench.seen(subscription) == [(TOPIC, 3)]

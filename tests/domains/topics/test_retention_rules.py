@@ -6,12 +6,14 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.reading import NowView
 from coordinator.domains.topics import message_ids, model, traces
-from coordinator.domains.topics.retention import AGE_TICKS
+from coordinator.domains.topics.retention import AGE_TICK_MIN_MS, AGE_TICKS
 from coordinator.domains.topics.retention_rules import idle, records
 from coordinator.domains.topics.retention_rules.commands import RULES_MAX
+from coordinator.domains.topics.retention_rules.operations import with_rule
 from coordinator.state.machine.namespaces.records import REMOVAL
-from coordinator_sdk.errors import Exhausted
+from coordinator_sdk.errors import Exhausted, InvalidRequest
 from coordinator_sdk.protocol.namespaces import NamespaceRemove
 from coordinator_sdk.protocol.publishing import MessageDraft, PlannedMessageCancel, TopicPublishMany
 from coordinator_sdk.protocol.topics import (
@@ -21,9 +23,11 @@ from coordinator_sdk.protocol.topics import (
     RetentionRuleSet,
     TopicCreate,
     TopicGap,
+    TopicInfo,
     TopicPublish,
 )
 from tests.domains.fake_txn import FakeMachine
+from tests.domains.small_node import Small
 from tests.domains.topics.bench import Bench
 from tests.domains.topics.billing import NS, Billing
 
@@ -248,3 +252,33 @@ def test_rules_are_removed_with_their_namespace():
         billing.fire(REMOVAL)
     assert not billing.kinds()
     assert not billing.timers
+
+
+def test_only_a_change_of_the_rules_makes_a_revision(billing: Billing):
+    """Repeating a command reports the current revision, and that nothing has changed."""
+    for command in (
+        RetentionRuleSet(NS, "mail.>", max_messages=1),
+        RetentionRuleDelete(NS, "mail.>"),
+    ):
+        revision = billing.published + 1
+        results = [billing.apply(command) for _ in range(2)]
+        assert [(each.revision, each.changed) for each in results] == [
+            (revision, True),
+            (revision, False),
+        ]
+    assert list(records.read(billing, NS)) == [PATTERN]
+
+
+async def test_a_topic_is_shown_with_its_rule(small: Small):
+    """An age or idle time below the shortest tick is rejected."""
+    connection = small.connect()
+    connection.ask(RULE)
+    for field in ("max_age_ms", "max_idle_ms"):
+        for accepted in (0, AGE_TICK_MIN_MS):
+            connection.ask(RetentionRuleSet(NS, "mail.>", **{field: accepted}))
+        for rejected in (1, AGE_TICK_MIN_MS - 1):
+            with pytest.raises(InvalidRequest, match=f"{field}: must be at least"):
+                connection.ask(RetentionRuleSet(NS, "mail.>", **{field: rejected}))
+    connection.ask(TopicCreate(NS, TOPIC))
+    info = with_rule(NowView(small.node.keyspace), TopicInfo(NS, TOPIC, Retention()))
+    assert (info.rule, info.max_idle_ms) == (PATTERN, IDLE_MS)

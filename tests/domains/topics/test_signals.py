@@ -329,6 +329,68 @@ async def test_pending_requests_are_limited(small: Small, monkeypatch: pytest.Mo
     assert ask(caller) not in caller.failures
 
 
+@pytest.mark.parametrize(
+    ("constant", "limit"),
+    [("CALLER_BYTES_MAX", "open_requests_per_caller"), ("OPEN_BYTES_MAX", "open_requests")],
+)
+async def test_payload_and_headers_count_against_the_limits(
+    small: Small, monkeypatch: pytest.MonkeyPatch, constant: str, limit: str
+) -> None:
+    """A request that fills a limit exactly is accepted."""
+    monkeypatch.setattr(requests, constant, requests.REQUEST_BYTES + 10)
+    caller, server = small.connect(), small.connect()
+    stream = server.send_request(TopicServe(NS, "price"))
+    refused = caller.failures[ask(caller, b"123", headers={"kind": "gold"})]
+    assert refused.details["limit"] == limit
+    assert ask(caller, b"12", headers={"kind": "gold"}) not in caller.failures
+    reply(server, questions(server, stream)[0])
+
+
+@pytest.mark.parametrize("ids", [(1, 2), (2, 1)])
+async def test_a_request_is_answered_by_a_server_at_another_member(ids: tuple[int, int]) -> None:
+    """The answer, a server's error, and signals cross the link."""
+    here, there = linked_members(*ids)
+    caller, server = here.connect(), there.connect()
+    stream = server.send_request(TopicServe(NS, "price"))
+    listening = server.send_request(TopicListen(NS, "a"))
+    await turns()
+    answered, failed = ask(caller), ask(caller)
+    signal(caller, "a", b"1", b"2")
+    await turns()
+    assert heard(server, listening) == [b"1", b"2"]
+    reply(server, questions(server, stream)[0], payload=b"42")
+    await turns()
+    answer = caller.answers[answered][1]
+    assert answer.payload == b"42"
+    reply(server, questions(server, stream)[1], error="sold out")
+    await turns()
+    assert isinstance(caller.failures[failed], AnswerFailed)
+    server.cancel_stream(stream)
+    unserved = ask(caller)
+    await turns()
+    assert isinstance(caller.failures[unserved], NotServed)
+
+
+def linked_members(*ids: int) -> list[Small]:
+    """Return members whose relays deliver to each other in the next turn."""
+    nodes: dict[int, Any] = {}
+    members = [Small() for _ in ids]
+
+    def send(sender: int, members: Any, domain: str, data: bytes) -> int:
+        for member in members:
+            receiver = nodes[member].cluster.relay.receivers[domain]
+            asyncio.get_running_loop().call_soon(receiver.receive, sender, data)
+        return 0
+
+    for id, member in zip(ids, members, strict=True):
+        node = nodes[id] = member.node
+        node.member_id = id
+        node.cluster.reachable_members = partial(list, set(ids) - {id})
+        node.cluster.relay = Mock(receivers={}, send=partial(send, id))
+        exchange_of(nodes[id])
+    return members
+
+
 async def test_signals_and_requests_work_over_http(small: Small) -> None:
     """A signal and a request are sent by POST; without a server the answer is 404."""
     connection = small.connect()

@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -107,12 +107,12 @@ class RealMember:
 
     url = URL
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, served: Collection[str] = HELD_KINDS) -> None:
         self.cluster = cluster
         self.node = cluster.nodes[0]
         # Real processor time would make a seed irreproducible.
         self.node.untrusted_turns = UntrustedTurns(lambda: 0.0)
-        domains = [api for api in apis() if api.domain.name in HELD_KINDS]
+        domains = [api for api in apis() if api.domain.name in served]
         self.serving: Serving = build_app(self.node, domains).state.serving
         # Monitoring and the duties of other domains would take a quarter of a run's time.
         self.node.on_tick[:] = [self.serving.reauthorizer.tick]
@@ -141,8 +141,10 @@ class RealMember:
         return patch.multiple(self.node, open_batch=lambda: False, _refusal_of=lambda *_: error)
 
 
-def play(scene: Callable[[RealMember], Awaitable[T]], seed: int) -> T:
-    """Run a scene with one real member, and return its result."""
+def play(
+    scene: Callable[[RealMember], Awaitable[T]], seed: int, served: Collection[str] = HELD_KINDS
+) -> T:
+    """Run a scene with one real member that serves some domains, and return its result."""
     clusters: list[Cluster] = []
 
     async def run(members: list[Any]) -> T:
@@ -167,7 +169,7 @@ def play(scene: Callable[[RealMember], Awaitable[T]], seed: int) -> T:
         ):
             try:
                 await VirtualCluster(cluster).start()
-                members[:] = [RealMember(cluster)]
+                members[:] = [RealMember(cluster, served)]
                 return await scene(members[0])
             finally:
                 for life in cluster.lives:
