@@ -17,8 +17,6 @@ from coordinator_sdk.protocol.tickets import TicketState
 from tests.support.member import few, running
 from tests.support.raw_clients import Socket
 
-pytestmark = pytest.mark.medium
-
 
 async def granted(socket: Socket) -> int:
     """Take a free lock in a new session; gives the request, whose stream may go on."""
@@ -62,6 +60,7 @@ async def test_a_lost_grant_is_reported_after_reacquiring(
             assert (item.ids, state.state, state.reason) == ([first], "released", "stuck")
 
 
+@pytest.mark.medium
 async def test_a_client_that_does_not_ask_has_no_stream(tmp_path: Path) -> None:
     """A client without the feature receives nothing after the grant."""
     async with running(tmp_path, domains=apis()) as member:
@@ -72,6 +71,7 @@ async def test_a_client_that_does_not_ask_has_no_stream(tmp_path: Path) -> None:
             assert connection.grants is None
 
 
+@pytest.mark.medium
 async def test_a_rejected_grant_stream_keeps_the_in_flight_count(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -16,8 +17,9 @@ from coordinator_sdk import Client, sync
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.medium
-both_channels = pytest.mark.parametrize("is_named", [False, True], ids=["ordinary", "named"])
+both_channels = pytest.mark.parametrize(
+    "is_named", [pytest.param(False, marks=pytest.mark.medium), True], ids=["ordinary", "named"]
+)
 KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 FAILURES: list[tuple[dict[str, Any], grpc.StatusCode]] = [
     ({}, grpc.StatusCode.UNAVAILABLE),
@@ -153,3 +155,68 @@ async def test_a_restarted_instance_is_usable_once_it_is_listed(
                     )
                     assert start(blocking, "unary_unary").result() == b"x"
                     assert await start(channel, "unary_unary") == b"x"
+
+
+@both_channels
+def test_a_call_reports_its_state(server: CoordinatorProcess, is_named: bool) -> None:
+    """It is active while it waits for an instance, until it is cancelled or fails."""
+
+    def state(call: Any) -> tuple[bool, ...]:
+        return call.is_active(), call.running(), call.done(), call.cancelled()
+
+    host, ended = f"127.0.0.1:{free_port()}", threading.Event()
+    with (
+        sync.Client(server.url) as client,
+        client.services.channel("none") if is_named else grpc.insecure_channel(host) as channel,
+    ):
+        failed = start(channel, "unary_unary")
+        assert failed.exception().code() is grpc.StatusCode.UNAVAILABLE
+        assert state(failed) == (False, False, True, False)
+        assert not failed.add_callback(ended.set)
+        endless = start(channel, "unary_unary", wait_for_ready=True)
+        limited = start(channel, "unary_unary", wait_for_ready=True, timeout=3600)
+        assert endless.time_remaining() is None
+        assert 1800 < limited.time_remaining() <= 3600
+        assert state(limited) == (True, True, False, False)
+        assert limited.add_callback(ended.set)
+        assert limited.cancel()
+        assert ended.wait(30)
+        assert state(limited) == (False, False, True, True)
+
+
+async def test_a_channel_reports_changes_of_its_state(client: Client) -> None:
+    port = free_port()
+    async with (
+        client.services.register("changing", address="127.0.0.1", port=port),
+        client.services.channel("changing") as channel,
+    ):
+        with serving(port):
+            await channel.wait_for_state_change(grpc.ChannelConnectivity.IDLE)
+            assert channel.get_state() is grpc.ChannelConnectivity.READY
+        await channel.wait_for_state_change(grpc.ChannelConnectivity.READY)
+        assert channel.get_state() is not grpc.ChannelConnectivity.READY
+
+
+def test_a_blocking_call_waits_for_any_instance_and_not_for_one(server: CoordinatorProcess) -> None:
+    """The instance gets the rest of the timeout, but no ``wait_for_ready``."""
+    sent: list[Any] = []
+
+    class Noting(Passing):
+        def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
+            sent.append(details)
+            return continuation(details, request)
+
+    def connect(host: str) -> grpc.Channel:
+        return grpc.intercept_channel(grpc.insecure_channel(host), Noting())
+
+    port = free_port()
+    with (
+        sync.Client(server.url) as client,
+        serving(port),
+        client.services.register("noted", address="127.0.0.1", port=port),
+        client.services.channel("noted", connect=connect) as channel,
+    ):
+        assert channel.unary_unary("/Test/Echo")(b"x", timeout=3600, wait_for_ready=True) == b"x"
+    [details] = sent
+    assert details.wait_for_ready is False
+    assert 1800 < details.timeout <= 3600

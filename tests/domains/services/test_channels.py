@@ -19,8 +19,6 @@ from coordinator_sdk import Client, ClientClosed, InvalidRequest, sync
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.domains.services.greeters import Greeters
 
-pytestmark = pytest.mark.medium
-
 
 @pytest.fixture
 def threads(server: CoordinatorProcess) -> Iterator[sync.Client]:
@@ -36,6 +34,7 @@ def greeters(threads: sync.Client) -> Iterator[Greeters]:
         yield instances
 
 
+@pytest.mark.medium
 async def test_a_channel_fails_over_when_an_instance_dies(
     client: Client, greeters: Greeters
 ) -> None:
@@ -89,6 +88,7 @@ async def test_a_closed_channel_takes_no_calls(client: Client, threads: sync.Cli
         plain(b"!")
 
 
+@pytest.mark.medium
 def test_a_connection_closes_only_after_grpc_stops_polling(
     threads: sync.Client, greeters: Greeters
 ) -> None:

@@ -87,7 +87,6 @@ async def test_a_tcp_probe_passes_while_the_port_is_open() -> None:
     assert await ask(legacy.port) == "Connection refused"
 
 
-@pytest.mark.medium
 async def test_a_grpc_probe_uses_the_health_service(tmp_path: Path) -> None:
     """A server of `grpc.health.v1` reports its health; members do so for the whole server only."""
     async with running(tmp_path) as member:

@@ -187,3 +187,12 @@ def test_a_lookup_by_protocol_or_tag_reads_one_service(name: str) -> None:
     """A query by one of the further names reads no instance of another service."""
     place = f"{PLACE}{name}".encode()
     assert ZONE.instances_for(place, prefix_end(place)) == model.instances("default", "orders")
+
+
+@pytest.mark.parametrize("name", ["_tcp/_orders", "_tag/orders"])
+def test_a_range_across_services_of_a_branch_reads_them_all(name: str) -> None:
+    """A lookup of a key that no record can have reads nothing."""
+    key = f"{PLACE}{name}".encode()
+    assert ZONE.instances_for(key, key + b"\0") == (b"", b"")
+    for start in (key, key + b"/"):
+        assert ZONE.instances_for(start, prefix_end(key)) == ZONE.instances

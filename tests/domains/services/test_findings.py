@@ -22,8 +22,6 @@ from coordinator_sdk.protocol.services import (
 from coordinator_sdk.protocol.sessions import SessionClose
 from tests.support.monitored import NS, Monitored, monitored
 
-pytestmark = pytest.mark.medium
-
 KINDS = "service_unavailable", "service_vanished", "instance_flapping"
 
 
@@ -46,6 +44,7 @@ async def set_status(member: Monitored, service: str, instance: str, status: str
     await member.call(ServiceSetStatus(NS, service, instance, status, reason))
 
 
+@pytest.mark.medium
 async def test_a_service_without_healthy_instances(member: Monitored) -> None:
     """The finding has cause and command, survives a restart, and ends with its true duration."""
     for instance in "ab":
@@ -74,6 +73,7 @@ async def test_a_service_without_healthy_instances(member: Monitored) -> None:
     assert await member.found() == []
 
 
+@pytest.mark.medium
 async def test_deploys_and_maintenance_are_no_findings(member: Monitored) -> None:
     """Neither are a slow start, an orderly exit, or the expiry of an instance in maintenance."""
     await register(member, "paused", "a")
@@ -97,6 +97,7 @@ async def test_deploys_and_maintenance_are_no_findings(member: Monitored) -> Non
     await member.assert_never_reported(*KINDS)
 
 
+@pytest.mark.medium
 async def test_a_service_whose_last_instance_expired(member: Monitored) -> None:
     """It is reported, also by a restarted member, until an instance returns or for a while."""
     await member.node.expire([await register(member, name, "a") for name in ("back", "gone")])
@@ -125,6 +126,7 @@ async def test_a_service_whose_last_instance_expired(member: Monitored) -> None:
     assert gone.what.endswith("is no longer reported")
 
 
+@pytest.mark.medium
 async def test_a_large_expiry_hides_no_service(
     member: Monitored, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -139,6 +141,7 @@ async def test_a_large_expiry_hides_no_service(
         await asyncio.sleep(0.01)
 
 
+@pytest.mark.medium
 async def test_flapping_is_counted_for_each_instance(member: Monitored) -> None:
     """One failure is no finding. Events and the finding have each instance's own count."""
     for instance in "abc":
@@ -160,6 +163,7 @@ async def test_flapping_is_counted_for_each_instance(member: Monitored) -> None:
     assert await member.found() == []
 
 
+@pytest.mark.medium
 async def test_many_instances_share_an_event(member: Monitored) -> None:
     """A large service does not displace other events, and no instance gets another's count."""
     session = await member.session()
@@ -171,6 +175,7 @@ async def test_many_instances_share_an_event(member: Monitored) -> None:
     assert (others.what, others.count) == ("Other instances of service 'wide' expired", 5)
 
 
+@pytest.mark.medium
 async def test_many_findings_of_one_kind_are_counted(member: Monitored) -> None:
     """The first names are listed, whenever they failed; other kinds and namespaces still appear."""
     session, names = await member.session(), [f"s{n:02}" for n in range(object_scan.LISTED_MAX + 3)]
@@ -229,6 +234,7 @@ async def test_the_history_of_an_instance(member: Monitored) -> None:
         await member.call(ServiceHistory(NS, "web", ["a"] * 101))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("exit", ["expired", "deregistered", "was registered again"])
 async def test_a_crash_loop(member: Monitored, exit: str) -> None:
     """It is found under changing instance IDs, and when a restart is quicker than the TTL."""
@@ -253,6 +259,7 @@ async def test_a_crash_loop(member: Monitored, exit: str) -> None:
     assert await member.found() == []
 
 
+@pytest.mark.medium
 async def test_other_exits_are_no_crash_loop(member: Monitored) -> None:
     """A deploy may kill old instances or be rolled back, and a server may recycle its workers."""
     old = [await register(member, "web", f"old-{number}") for number in range(4)]
