@@ -11,10 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 import coordinator_sdk
 from coordinator_sdk import TLS, ApiKey, Client, Password, Token, errors, sync
+from coordinator_sdk.protocol import REQUESTS
 
 SECRET = "hunter2"
 
@@ -129,3 +131,11 @@ def test_a_protocol_module_lists_its_own_requests(name: str) -> None:
     """Earlier releases had this list in each module."""
     module = importlib.import_module(f"coordinator_sdk.protocol.{name}")
     assert {kind.__module__ for kind in module.REQUESTS} == {module.__name__}
+
+
+def test_every_read_is_linearizable_by_default() -> None:
+    """A request that omits these fields must not get a stale answer."""
+    for kind in REQUESTS:
+        for field in msgspec.structs.fields(kind):
+            if field.name in ("serializable", "max_staleness_ms"):
+                assert not field.default, (kind, field.name)

@@ -160,6 +160,13 @@ def test_an_owner_does_not_wait_for_itself(machine):
         acquire(machine, 1, "t4", owner="other")
 
 
+def test_a_holder_is_recognized_by_the_text_of_its_owner(machine):
+    """Each request is decoded separately."""
+    acquire(machine, 1, "t1", owner="worker 1")
+    with pytest.raises(WouldDeadlock):
+        acquire(machine, 1, "t2", owner="worker 1")
+
+
 def test_a_lock_needs_a_live_session(machine):
     """A session that does not exist, or has ended, takes no lock."""
     with pytest.raises(SessionNotFound):

@@ -14,6 +14,7 @@ import grpc
 import pytest
 
 from coordinator_sdk import Client, sync
+from coordinator_sdk.services import _grpc_channels
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.support.waiting import until
 
@@ -216,7 +217,42 @@ def test_a_blocking_call_waits_for_any_instance_and_not_for_one(server: Coordina
         client.services.register("noted", address="127.0.0.1", port=port),
         client.services.channel("noted", connect=connect) as channel,
     ):
-        assert channel.unary_unary("/Test/Echo")(b"x", timeout=3600, wait_for_ready=True) == b"x"
+        echo = channel.unary_unary("/Test/Echo", bytes, bytes)
+        assert echo(b"x", timeout=3600, wait_for_ready=True) == b"x"
     [details] = sent
     assert details.wait_for_ready is False
     assert 1800 < details.timeout <= 3600
+
+
+async def test_an_asynchronous_call_has_only_the_rest_of_its_timeout(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Finding an instance takes all but half a second here."""
+    timeouts: list[float] = []
+    clock = [0.0]
+
+    class Answering(grpc.aio.UnaryUnaryClientInterceptor):
+        async def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
+            timeouts.append(details.timeout)
+            return await continuation(details._replace(timeout=None), request)
+
+    def connect(host: str) -> grpc.aio.Channel:
+        return grpc.aio.insecure_channel(host, interceptors=[Answering()])
+
+    async def connect_slowly(route: Any) -> Any:
+        connected = await connect_next(route)
+        clock[0] += 3599.5
+        return connected
+
+    port = free_port()
+    async with (
+        client.services.register("slow", address="127.0.0.1", port=port),
+        client.services.channel("slow", connect=connect) as channel,
+    ):
+        assert isinstance(channel, _grpc_channels.ServiceChannel)
+        connect_next = channel._connect_next
+        monkeypatch.setattr(channel, "_connect_next", connect_slowly)
+        monkeypatch.setattr(_grpc_channels, "now", lambda: clock[0])
+        with serving(port):
+            assert await start(channel, "unary_unary", timeout=3600) == b"x"
+    assert timeouts == [0.5]

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains.services import model
+from coordinator.domains.services import events, model
 from coordinator.domains.services.commands import DOMAIN
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.services import (
     Instance,
@@ -210,6 +211,42 @@ def test_maintenance_of_an_absent_instance_can_be_ended(machine):
         order(machine, "passing")
     register(machine)
     assert [one.status for one in instances(machine)] == ["passing"]
+
+
+@pytest.mark.parametrize("format", [5, FORMAT])
+def test_repeating_a_maintenance_order_changes_nothing_unless_the_reason_differs(machine, format):
+    """The latest reason survives a new registration."""
+    machine.format = format
+    register(machine)
+    for reason in ("disk", "cable", "fan"):
+        revision = machine.published + 1
+        results = [order(machine, "maintenance", reason) for _ in range(2)]
+        assert [(one.revision, one.changed) for one in results] == [
+            (revision, True),
+            (revision, False),
+        ]
+        machine.apply(ServiceDeregister(NS, "orders", "i1"))
+        register(machine)
+        assert [one.status_reason for one in instances(machine)] == [reason]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "kinds"),
+    [
+        ("passing", "critical", ["instance_critical"]),
+        ("critical", "critical", []),
+        ("critical", "warning", ["instance_well"]),
+        ("critical", "draining", []),
+        ("warning", "passing", []),
+    ],
+)
+def test_only_a_failure_or_a_recovery_is_an_event(machine, before, after, kinds):
+    """A new reason for the same status is none."""
+    register(machine, status=before)
+    machine.apply(ServiceSetStatus(NS, "orders", "i1", after, "why", 1))
+    [change] = machine.log[machine.published]
+    event = events._describe("services.set_status", change, ("orders", "i1"))
+    assert ([event.kind] if event else []) == kinds
 
 
 def test_in_format_1_maintenance_ends_with_its_instance(machine):

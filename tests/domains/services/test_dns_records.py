@@ -196,3 +196,10 @@ def test_a_range_across_services_of_a_branch_reads_them_all(name: str) -> None:
     assert ZONE.instances_for(key, key + b"\0") == (b"", b"")
     for start in (key, key + b"/"):
         assert ZONE.instances_for(start, prefix_end(key)) == ZONE.instances
+
+
+def test_a_range_that_ends_beyond_its_first_service_reads_them_all() -> None:
+    """It may begin within a service."""
+    assert (
+        ZONE.instances_for(f"{PLACE}orders/a".encode(), f"{PLACE}stock".encode()) == ZONE.instances
+    )

@@ -234,6 +234,14 @@ async def test_the_history_of_an_instance(member: Monitored) -> None:
         await member.call(ServiceHistory(NS, "web", ["a"] * 101))
 
 
+async def test_a_departed_service_is_listed_for_an_hour(member: Monitored) -> None:
+    await member.call(SessionClose(await register(member, "closed", "a")))
+    for seconds, names in ((3500, ["closed"]), (101, [])):
+        await member.wait(seconds, step=seconds)
+        departed = (await member.call(DepartedServiceList(NS))).services
+        assert [each.service for each in departed] == names
+
+
 @pytest.mark.medium
 @pytest.mark.parametrize("exit", ["expired", "deregistered", "was registered again"])
 async def test_a_crash_loop(member: Monitored, exit: str) -> None:

@@ -202,6 +202,7 @@ def test_a_removed_instance_is_named_without_its_last_state():
     change = model.change(9, [Event(EventType.DELETE, gone)])
     (removed,) = change.removed
     assert (removed.namespace, removed.service, removed.instance) == (NS, "s", "i1")
+    assert removed.session == 0
 
 
 def test_a_snapshot_has_every_status():

@@ -12,6 +12,7 @@ import pytest
 from coordinator.api.duties import RETRY_MS
 from coordinator.domains.services import model
 from coordinator.domains.services.probing import PROBES_PER_LANE, Prober
+from coordinator_sdk.probes import Grpc, Http, Https, Tcp
 from coordinator_sdk.protocol.services import Instance, Probe, ProbeOptions, ServiceRegister
 from tests.domains.small_node import SmallLeader, turns
 
@@ -121,3 +122,8 @@ async def test_an_instance_that_cannot_be_read_is_tried_again_later(
     for ms in (RETRY_MS - 1, 1):
         await leader.wait(ms)
     assert leader.asked["a"] == [7 + RETRY_MS]
+
+
+@pytest.mark.parametrize("probe", [Tcp(), Http("/"), Https(), Grpc()])
+def test_every_probe_of_the_sdk_has_the_same_defaults(probe: Tcp | Http | Grpc) -> None:
+    assert (probe.every, probe.failures, probe.successes) == (10, 3, 1)

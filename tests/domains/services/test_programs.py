@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import socket
 from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 import pytest_asyncio
 
+from coordinator.domains.services import model
 from coordinator.domains.services.api import API
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client, InvalidRequest, NotFound, Registration, SessionNotFound
 from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegisterResult
 from coordinator_sdk.web import ServedPort
@@ -263,3 +266,24 @@ async def test_a_session_that_ends_while_an_instance_registers_again(
     assert (len(sent), caplog.text.count("is registered again")) == (2, 1)
     assert await found(client) == [(1, "passing")]
     await registration.deregister()
+
+
+async def test_the_defaults_of_a_registration(member: Running, client: Client) -> None:
+    """Only the workers of a web server count as one process because they share a socket."""
+
+    def incarnation(instance: str) -> list[str]:
+        stored = member.node.keyspace.get(SYSTEM, model.instance_key("default", "plain", instance))
+        assert stored is not None
+        sources = model.decode_instance(stored.value).sources
+        assert sources is not None
+        return sources.incarnation
+
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        port = listening.getsockname()[1]
+        async with (
+            client.services.register("plain", instance="a", address="127.0.0.1", port=port),
+            client.services.register("plain", instance="b", address="127.0.0.1", port=port),
+        ):
+            assert incarnation("a") != incarnation("b")
+            instance, _ = await client.services.discover("plain")
+    assert (instance.weight, instance.status, instance.tags) == (1, "passing", [])

@@ -236,3 +236,17 @@ def test_every_message_is_received_once_or_was_removed(seed: int) -> None:
         accounted += [(gap.topic, at) for at in range(gap.after_sequence + 1, gap.first_sequence)]
     expected = [(name, at + 1) for name, count in published.items() for at in range(count)]
     assert sorted(accounted) == sorted(expected)
+
+
+@pytest.mark.parametrize(("first", "gaps"), [(2, [TopicGap("a", 3, 1)]), (3, []), (4, [])])
+def test_a_start_at_a_sequence_has_a_gap_only_if_that_message_is_gone(
+    first: int, gaps: list[TopicGap]
+) -> None:
+    bench = Bench()
+    bench.machine.apply(TopicCreate(NS, "a", Retention(max_messages=2)))
+    for _ in range(4):
+        bench.publish("a")
+    subscription = bench.subscribe("a", start="sequence", position=first)
+    bench.settle()
+    assert bench.gaps(subscription) == gaps
+    assert bench.seen(subscription)[0] == ("a", max(first, 3))

@@ -13,8 +13,12 @@ from coordinator.domains.topics import commands, model, traces
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.deletion import DELETED_KEPT_MS
 from coordinator.domains.topics.model import HEADER_BYTES, PUBLISH_TRIM_MAX
+from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
 from coordinator.domains.topics.retention import AGE_TICKS, SLICE_MAX, SLICE_MAX_BEFORE_4
+from coordinator.wire import features
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import GuardFailed
+from coordinator_sdk.protocol.consumers import ConsumerGroupSet
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.topics import (
     Retention,
@@ -167,6 +171,49 @@ def test_creating_again_changes_only_the_retention(machine):
     assert machine.published == before
     assert machine.apply(TopicCreate(NS, TOPIC, UNLIMITED)).changed
     assert (info(machine).retention, info(machine).messages) == (UNLIMITED, 1)
+
+
+def test_creating_again_without_a_change_reports_the_current_revision(machine):
+    """Nothing is written."""
+    revision = machine.apply(TopicCreate(NS, TOPIC)).revision
+    publish(machine)
+    again = machine.apply(TopicCreate(NS, TOPIC))
+    assert (again.revision, again.changed) == (revision + 1, False)
+
+
+def test_headers_count_against_the_size_of_a_topic(machine):
+    """Names and values count like the payload."""
+    machine.apply(TopicPublish(NS, TOPIC, b"123", {"kind": "paid", "n": "1"}))
+    assert info(machine).bytes == HEADER_BYTES + 3 + 10
+
+
+@pytest.mark.parametrize("has_holding_group", [False, True])
+def test_a_topic_that_age_has_emptied_remembers_its_last_revision(machine, has_holding_group):
+    """The newest message expires only in early formats; a subscriber needs it to notice the gap."""
+    machine.format = features.LAST_MESSAGE_KEPT - 1
+    create(machine, max_age_ms=8000)
+    publish(machine)
+    revision = machine.published
+    if has_holding_group:
+        machine.apply(ConsumerGroupSet(NS, "billing", TOPIC, "latest", hold=True))
+    for _ in range(AGE_TICKS + 1):
+        run(machine, "age")
+    assert sequences(machine) == []
+    publish(machine)
+    [message] = machine.scan(*model.messages(NS, TOPIC))
+    assert model.decode_head(message.value).revision_before == revision
+
+
+@pytest.mark.parametrize("format", range(features.MESSAGE_POSITIONS - 1, FORMAT + 1))
+def test_a_removal_by_a_lower_limit_is_recorded_from_its_format_on(machine, format):
+    """Members of two releases must write the same record."""
+    machine.format = format
+    for _ in range(2):
+        publish(machine)
+    create(machine, max_messages=1)
+    record = model.read_topic(machine, NS, TOPIC)
+    assert record is not None
+    assert (record.removal is not None) == (format >= features.MESSAGE_POSITIONS)
 
 
 def test_limits_that_are_kept_apply_only_to_an_existing_topic(machine):
@@ -444,3 +491,4 @@ def test_a_released_command_keeps_its_first_format():
         "PlannedMessagesMove",
         "TopicPublishMany",
     }
+    assert PlannedMessagesPublish.fields_since == {"skip": 6}

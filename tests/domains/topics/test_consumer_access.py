@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -11,7 +12,8 @@ from msgspec.structs import replace
 
 from coordinator.domains import apis
 from coordinator.domains.topics.consumers import holding, operations, records, rules
-from coordinator_sdk.errors import Exhausted, InvalidRequest, PermissionDenied
+from coordinator.wire.command import FORMAT
+from coordinator_sdk.errors import Exhausted, InvalidRequest, NotFound, PermissionDenied
 from coordinator_sdk.protocol.auth import AuthInit, DomainPermission
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupList,
@@ -149,3 +151,19 @@ def test_a_group_is_listed_without_the_dormant_patterns_that_a_user_may_not_read
     assert [(each.pattern, each.patterns) for each in listed.groups] == [
         ("orders", [])
     ] * is_dormant
+
+
+@pytest.mark.parametrize(
+    "request_", [MessageTake(*GROUP, 1), DeadLetterList(*GROUP)], ids=["change", "query"]
+)
+async def test_a_hidden_group_gets_the_error_of_a_missing_one(small: Small, request_: Any) -> None:
+    """Any difference would show that it exists."""
+    with pytest.raises(NotFound) as missing:
+        small.connect().ask(request_)
+    small.node.execute(ConsumerGroupSet(*GROUP, "orders"))
+    requester = Mock(get=small.node.get, format=FORMAT)
+    requester.rights.may.return_value = requester.rights.may_all.return_value = False
+    allows = rules._of_group(lambda requester, request, group: group is None)
+    with pytest.raises(NotFound) as hidden:
+        allows(requester, request_)
+    assert str(hidden.value) == str(missing.value)

@@ -24,10 +24,11 @@ from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PA
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
 from coordinator.domains.topics.plain_publishes import TopicEnd, plain_publishes
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
+from coordinator.state import growth
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.runs import BeforeRun
-from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
+from coordinator_sdk.errors import Exhausted, NoSpace, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
     ConsumerGroupRewind,
@@ -38,6 +39,7 @@ from coordinator_sdk.protocol.consumers import (
     MessageSettle,
     MessageTake,
 )
+from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
 from tests.domains.fake_txn import whole
@@ -577,6 +579,44 @@ def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] |
     assert billing.group.dead_bytes == 0
 
 
+@pytest.mark.parametrize(("size", "kept"), [(12_000, 2), (12_600, 1)])
+def test_dead_letters_may_use_a_sixteenth_of_the_quota(
+    billing: Billing, size: int, kept: int
+) -> None:
+    """Members of two releases must drop the same letters."""
+    billing.state.quota_bytes = 16 * 25_000
+    billing.set()
+    for _ in range(2):
+        billing.publish(size=size)
+    reject_all(billing)
+    assert billing.group.dead == kept
+
+
+def test_dead_letters_do_not_grow_in_a_full_cluster(billing: Billing) -> None:
+    """A new one displaces as many old ones as it needs room."""
+    billing.set()
+    for _ in range(3):
+        billing.publish(size=1000)
+    reject_all(billing)
+    billing.publish(size=2000)
+    taken, before, quota = billing.take(), billing.group.dead_bytes, 400_000
+    billing.apply(Put(b"filler", bytes(quota + growth.reserve_bytes(quota) // 2)))
+    billing.state.quota_bytes = quota
+    billing.settle(taken, back=[GivenBack(0, "no", is_dead=True)])
+    assert (billing.group.dead, billing.group.dropped) == (2, 2)
+    assert billing.group.dead_bytes <= before
+
+
+def test_a_full_batch_and_its_settlement_are_reported(billing: Billing) -> None:
+    """More may wait behind a batch that has reached its limit."""
+    billing.set()
+    billing.publish()
+    assert not (taken := billing.take(limit=2)).has_more
+    settled = billing.settle(taken, back=[GivenBack(0, is_unused=True)])
+    assert (settled.revision, settled.changed) == (billing.published, True)
+    assert billing.take(limit=1).has_more
+
+
 def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) -> None:
     """Each group keeps at least one, and a group that is removed frees its share."""
     billing.state.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
@@ -904,3 +944,13 @@ def test_operators_see_what_is_in_flight_and_what_waits(billing: Billing) -> Non
     assert oldest() == messages[2]
     billing.settle(taken, back=[GivenBack(0)])
     assert oldest() == messages[0]
+
+
+def test_a_used_up_allowance_refuses_only_a_new_pattern(billing: Billing) -> None:
+    """It would need an index, while the known one works off the backlog."""
+    billing.set(joins=True)
+    message = billing.publish()
+    with mock.patch.object(EntryTxn, "quota_refusal", return_value=NoSpace("no allowance left")):
+        with pytest.raises(NoSpace):
+            billing.take(pattern="refunds.>")
+        assert places(billing.take(pattern="orders.>")) == [message]

@@ -193,6 +193,16 @@ def test_a_growing_backlog_is_reported_with_its_gain(group: Group) -> None:
     assert group.second_of(finding) == 5
 
 
+def test_ever_larger_bursts_are_no_growth_if_they_are_worked_off(group: Group) -> None:
+    group.publish(10)
+    group.wait(4)
+    for burst in (2, 4, 6, 8):
+        group.publish(burst)
+        assert group.wait(5) == []
+        group.handle(count=burst)
+        assert group.wait(5) == []
+
+
 def test_a_backlog_that_grows_behind_a_hung_consumer_is_reported_as_the_stall(
     group: Group,
 ) -> None:

@@ -105,6 +105,19 @@ def test_a_lost_proposal_is_repeated(leader: Leader) -> None:
     assert leader.published == 1
 
 
+def test_a_late_answer_does_not_end_the_wait_for_the_next_proposal(leader: Leader) -> None:
+    """A slow log would otherwise get ever more of them."""
+    answers: list[Any] = []
+    leader.replica.propose_internal = lambda body, cause, done: answers.append(done)
+    leader.plan(delay_ms=1000)
+    leader.tick(1000)
+    leader.tick(RETRY_MS + 1)
+    for done, proposed in ((answers[0], 2), (answers[1], 3)):
+        done(None)
+        leader.tick(1)
+        assert len(answers) == proposed
+
+
 def test_only_a_caught_up_leader_publishes(leader: Leader) -> None:
     """A member that does not lead, or has not caught up with the previous leader, waits."""
     leader.plan(delay_ms=1000)

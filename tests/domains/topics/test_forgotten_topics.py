@@ -9,7 +9,13 @@ import pytest
 from coordinator.domains.topics import model, traces
 from coordinator.domains.topics.replay import READ_AHEAD
 from coordinator.wire import features
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicGap
+from coordinator_sdk.protocol.topics import (
+    Retention,
+    TopicCreate,
+    TopicDelete,
+    TopicGap,
+    TopicMessages,
+)
 from tests.domains.topics.bench import NS, Bench
 from tests.domains.topics.forgetting import churn, forget
 from tests.domains.topics.subscriber import Subscriber
@@ -220,7 +226,43 @@ def test_a_topic_that_returns_after_its_gap_is_followed_from_its_first_message()
     forget(bench, TOPIC)
     subscription = bench.subscribe(TOPIC, start="earliest", after={TOPIC: 1})
     bench.settle()
+    bench.outlet.set_full(True)
     bench.publish(TOPIC)
+    bench.settle()
+    bench.outlet.set_full(False)
     bench.settle()
     assert bench.gaps(subscription) == [TopicGap(TOPIC, 3, 1)]
     assert bench.seen(subscription) == [(TOPIC, 3)]
+
+
+def test_a_position_at_the_end_of_a_deleted_topic_rules_out_an_older_loss(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The record of that topic still knows the revision of its last message."""
+    few_traces(monkeypatch)
+    bench = Bench()
+    since = {"start": "revision", "position": bench.publish(TOPIC)}
+    bench.publish("orders.old")
+    for _ in range(2):
+        bench.publish(TOPIC)
+    forget(bench, "orders.old")
+    churn(bench)
+    bench.machine.apply(TopicDelete(NS, TOPIC))
+    assert not gaps_of(bench, PATTERN, after={TOPIC: 3}, **since)
+    assert PATTERN in [gap.topic for gap in gaps_of(bench, PATTERN, after={TOPIC: 1}, **since)]
+
+
+def test_progress_is_sent_once_after_a_forgotten_topic() -> None:
+    """It is sent when the replay ends, however many steps that takes."""
+    bench = Bench()
+    for topic in ("orders.old", TOPIC, TOPIC):
+        bench.publish(topic)
+    forget(bench, "orders.old")
+    subscription = bench.subscribe(PATTERN, start="earliest", credit=1)
+    for _ in range(2):
+        bench.settle()
+        subscription.credit(1)
+    bench.settle()
+    batches = [item for item in bench.items(subscription) if isinstance(item, TopicMessages)]
+    assert [len(batch.messages) for batch in batches] == [1, 1, 0]
+    assert not subscription.replay._forgotten_gaps.is_progress_due

@@ -19,7 +19,7 @@ from coordinator.domains.topics.planned.commands import (
     PlannedMessagesMove,
     PlannedMessagesPublish,
 )
-from coordinator.domains.topics.publishing import check_publish, check_publish_many
+from coordinator.domains.topics.publishing import check_publish, check_publish_many, is_plain
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
     AlreadyExists,
@@ -451,6 +451,22 @@ def test_a_restore_restarts_the_cleanup_timers(machine: FakeMachine) -> None:
         with machine.entry() as txn:
             commands.on_return(txn, txn.put(key, b""))
         assert key in machine.timers
+
+
+def test_a_restored_topic_gets_no_timer_that_it_did_not_have(machine: FakeMachine) -> None:
+    """Only its messages age."""
+    publish(machine)
+    timers = machine.timers
+    with machine.entry() as txn:
+        commands.on_return(txn, machine.live[model.topic_key(NS, TOPIC)])
+    assert machine.timers == timers
+
+
+def test_only_a_valid_append_skips_the_checks_of_a_publish() -> None:
+    """The others are checked one by one, so that each gets its own error."""
+    assert is_plain(TopicPublish(NS, TOPIC, b""))
+    assert not is_plain(TopicPublish(NS, "a.*", b""))
+    assert not is_plain(TopicPublish(NS, TOPIC, b"", delay_ms=-1))
 
 
 # ---------------------------------------------------------------- several at once

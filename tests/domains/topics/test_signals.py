@@ -315,6 +315,19 @@ def test_an_unresponsive_member_is_asked_last() -> None:
     assert asked == [1, 2]
 
 
+def test_a_request_waits_for_its_whole_timeout() -> None:
+    """The timer is set in seconds."""
+    call_later = Mock()
+    open_requests = requests.Requests(
+        *(3, lambda namespace: None, Mock(present=lambda: [1])),
+        now=lambda: 0.0,
+        call_later=call_later,
+        draw=lambda: 1,
+    )
+    open_requests.ask(Mock(), TopicRequest(NS, "price", timeout_ms=2500))
+    assert call_later.call_args.args[0] == 2.5
+
+
 async def test_pending_requests_are_limited(small: Small, monkeypatch: pytest.MonkeyPatch) -> None:
     """Beyond its share a caller gets an error that names the limit; answers make room again."""
     monkeypatch.setattr(requests, "CALLER_BYTES_MAX", 2 * requests.REQUEST_BYTES + 2)

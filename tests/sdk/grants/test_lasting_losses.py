@@ -222,3 +222,16 @@ async def test_a_loss_is_forgotten_although_its_holder_refers_to_the_lock(client
     await asyncio.sleep(2)
     gc.collect()
     assert not client.sessions._lost_locks
+
+
+@in_virtual_time
+async def test_a_late_release_frees_the_object_for_other_tasks(client, cluster):
+    lock = client.locks.lock("l", time_limit=1)
+    await lock.acquire()
+    await asyncio.sleep(2)
+    with pytest.raises(WouldDeadlock):
+        await asyncio.create_task(lock.acquire())
+    with pytest.raises(LockLost):
+        await lock.release()
+    await asyncio.create_task(lock.acquire())
+    assert lock.held

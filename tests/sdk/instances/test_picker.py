@@ -52,6 +52,15 @@ def test_the_less_busy_of_two_instances_is_picked() -> None:
     assert "a" not in world.shares(100)
 
 
+def test_a_busy_instance_makes_up_for_a_few_of_the_calls_that_it_missed() -> None:
+    """It gets four in a row once it is idle, and then only its share."""
+    world = World(instance("small", weight=1), instance("large", weight=9))
+    with world.picker.pick(["large"]):
+        assert world.shares(200) == {"large": 1.0}
+    assert world.shares(4) == {"small": 1.0}
+    assert world.shares(200) == {"small": 0.1, "large": 0.9}
+
+
 def test_the_local_zone_is_preferred() -> None:
     """Other zones get calls only while no instance in the local zone takes any."""
     world = World(instance("a", zone="eu"), instance("b", zone="us"), zone="eu")

@@ -106,3 +106,13 @@ async def test_a_handler_that_outlasts_its_limit_is_not_overtaken(client: Client
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(consumer.handle(handle, workers=3), 10)
     assert seen == [b"b", b"a", b"c", "ended", b"b"]
+
+
+@in_virtual_time
+async def test_closing_a_client_returns_its_messages_without_using_a_try(client: Client) -> None:
+    async with Client(RealMember.url) as leaving:
+        consumer = await leaving.topics.consume("orders", group="billing").__aenter__()
+        message = await anext(consumer)
+    async with client.topics.consume("orders", group="billing") as consumer:
+        again = await anext(consumer)
+        assert (again.sequence, again.tries) == (message.sequence, 0)

@@ -169,6 +169,18 @@ async def test_a_prefetched_message_uses_no_try(client: Client) -> None:
     assert (await client.consumers.get("billing")).dead == 0
 
 
+@pytest.mark.usefixtures("eager_prefetch")
+async def test_the_cluster_learns_when_a_prefetched_message_starts(client: Client) -> None:
+    """The last report includes all starts before it."""
+    await publish(client, 6)
+    async with client.topics.consume("orders", group="billing") as consumer:
+        await (await anext(consumer)).ack()
+        messages = [await anext(consumer) for _ in range(4)]
+        await messages[-1].extend()
+        in_flight = await client.consumers.in_flight("billing")
+        assert [each.sequence for each in in_flight if each.is_started] == [2, 3, 4, 5]
+
+
 async def test_a_failed_message_waits_for_the_backoff(client: Client) -> None:
     """Newer messages pass one that has failed, unless it asks to be retried at once."""
     hour = timedelta(hours=1)

@@ -546,6 +546,23 @@ async def test_wrong_settings_are_named(workers: list[Client]) -> None:
     assert _message_state.REASON_BYTES_MAX == operations.REASON_BYTES_MAX
 
 
+@pytest.mark.parametrize(
+    ("name", "lowest", "highest"), [("ack_within", 1, 86_400), ("tries", 1, 1000)]
+)
+async def test_the_limits_of_a_setting_are_valid(
+    workers: list[Client], name: str, lowest: int, highest: int
+) -> None:
+    """The values beside them are rejected before anything is sent."""
+    for value in (lowest, highest):
+        valid: dict[str, Any] = {name: value}
+        async with workers[0].topics.consume("orders", group="billing", **valid):
+            pass
+    for value in (lowest - 1, highest + 1):
+        invalid: dict[str, Any] = {name: value}
+        with pytest.raises(InvalidRequest, match=f"^{name}: "):
+            workers[0].topics.consume("orders", group="billing", **invalid)
+
+
 async def test_a_message_that_fails_harms_no_other(workers: list[Client]) -> None:
     """A failing message harms no other, however long its reason is and whatever it writes."""
     client = workers[0]

@@ -21,6 +21,7 @@ from coordinator_sdk import (
     OutcomeUnknown,
     Question,
     Unavailable,
+    signals,
     sync,
 )
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess, running
@@ -273,3 +274,22 @@ async def test_not_served_waits_for_a_member_that_is_out_of_reach(tmp_path: Path
                 await patient
     finally:
         await asyncio.to_thread(cluster.kill)
+
+
+async def test_a_request_that_reached_no_server_is_repeated_with_the_rest_of_its_time(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It fails once too little time is left for another try."""
+    clock, timeouts = [100.0], []
+
+    async def fail_after_a_second(body: Any, limit: float) -> None:
+        timeouts.append(body.timeout_ms)
+        clock[0] += 1
+        raise Unavailable("a member is unreachable")
+
+    monkeypatch.setattr(signals, "now", lambda: clock[0])
+    monkeypatch.setattr(signals, "_RETRY_SECONDS", 1 / 64)
+    monkeypatch.setattr(client._link, "call_once", fail_after_a_second)
+    with pytest.raises(Unavailable):
+        await client.topics.request("price", b"", timeout=3)
+    assert timeouts == pytest.approx([3000, 1984, 984], abs=1)
