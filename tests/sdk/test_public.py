@@ -139,3 +139,19 @@ def test_every_read_is_linearizable_by_default() -> None:
         for field in msgspec.structs.fields(kind):
             if field.name in ("serializable", "max_staleness_ms"):
                 assert not field.default, (kind, field.name)
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["services", "locks", "elections", "tickets", "topics", "publishing", "consumers", "signals"],
+)
+def test_the_structs_of_the_protocol_are_encoded_as_arrays(name: str) -> None:
+    """Members and clients of earlier releases could not decode a map."""
+    module = importlib.import_module(f"coordinator_sdk.protocol.{name}")
+    for kind in vars(module).values():
+        if (
+            inspect.isclass(kind)
+            and issubclass(kind, msgspec.Struct)
+            and kind is not msgspec.Struct
+        ):
+            assert kind.__struct_config__.array_like, kind

@@ -113,8 +113,8 @@ async def test_a_setting_is_accepted_only_within_its_range(
     connection, group = small.connect(), ConsumerGroupSet(*GROUP, "orders")
     for value in (lowest, highest):
         connection.ask(replace(group, **{field: value}))
-    for value in (lowest - 1, highest + 1):
-        with pytest.raises(InvalidRequest, match=f"^{field}: "):
+    for value, rule in ((lowest - 1, ""), (highest + 1, f"must be from {lowest} to {highest}$")):
+        with pytest.raises(InvalidRequest, match=f"^{field}: {rule}"):
             connection.ask(replace(group, **{field: value}))
 
 
