@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import importlib
 import inspect
 import subprocess
 import sys
@@ -10,10 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 import coordinator_sdk
 from coordinator_sdk import TLS, ApiKey, Client, Password, Token, errors, sync
+from coordinator_sdk.protocol import REQUESTS
 
 SECRET = "hunter2"
 
@@ -121,3 +124,34 @@ def test_no_repr_shows_a_secret(credential: Any) -> None:
         assert SECRET not in str(shown)
         assert SECRET not in f"{shown!r:>200}"
     assert type(credential).__name__ in repr(credential)
+
+
+@pytest.mark.parametrize("name", ["services", "locks", "elections", "topics"])
+def test_a_protocol_module_lists_its_own_requests(name: str) -> None:
+    """Earlier releases had this list in each module."""
+    module = importlib.import_module(f"coordinator_sdk.protocol.{name}")
+    assert {kind.__module__ for kind in module.REQUESTS} == {module.__name__}
+
+
+def test_every_read_is_linearizable_by_default() -> None:
+    """A request that omits these fields must not get a stale answer."""
+    for kind in REQUESTS:
+        for field in msgspec.structs.fields(kind):
+            if field.name in ("serializable", "max_staleness_ms"):
+                assert not field.default, (kind, field.name)
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["services", "locks", "elections", "tickets", "topics", "publishing", "consumers", "signals"],
+)
+def test_the_structs_of_the_protocol_are_encoded_as_arrays(name: str) -> None:
+    """Members and clients of earlier releases could not decode a map."""
+    module = importlib.import_module(f"coordinator_sdk.protocol.{name}")
+    for kind in vars(module).values():
+        if (
+            inspect.isclass(kind)
+            and issubclass(kind, msgspec.Struct)
+            and kind is not msgspec.Struct
+        ):
+            assert kind.__struct_config__.array_like, kind

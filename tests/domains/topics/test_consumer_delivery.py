@@ -6,9 +6,11 @@ import random
 from typing import Any
 from unittest import mock
 
+import msgspec
 import pytest
 
 from coordinator.domains.topics import model
+from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import (
     deferred,
     deleted_topics,
@@ -20,12 +22,13 @@ from coordinator.domains.topics.consumers.backlog import TOPICS_PER_SURVEY
 from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PATTERNS_MAX
 from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
-from coordinator.domains.topics.plain_publishes import TopicEnd
+from coordinator.domains.topics.plain_publishes import TopicEnd, plain_publishes
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
+from coordinator.state import growth
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.runs import BeforeRun
-from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
+from coordinator_sdk.errors import Exhausted, NoSpace, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
     ConsumerGroupRewind,
@@ -36,8 +39,9 @@ from coordinator_sdk.protocol.consumers import (
     MessageSettle,
     MessageTake,
 )
+from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete
+from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
 from tests.domains.fake_txn import whole
 from tests.domains.topics.billing import GROUP, NS, Billing, Message, places
 
@@ -315,7 +319,6 @@ def finish_deferred(billing: Billing) -> None:
     assert deferred.KIND not in billing.kinds()
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("headers", [{}, {"kind": "x"}])
 def test_a_batch_for_many_groups_is_indexed_in_slices(
     billing: Billing, headers: dict[str, str]
@@ -334,7 +337,6 @@ def test_a_batch_for_many_groups_is_indexed_in_slices(
     assert billing.group.missed == 0
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("passed_by", ["rewind", "take"])
 def test_a_deferred_message_is_not_queued_for_a_group_that_has_passed_it(
     billing: Billing, passed_by: str
@@ -371,6 +373,40 @@ def test_a_deferred_message_that_is_removed_is_a_gap(billing: Billing) -> None:
     finish_deferred(billing)
     assert billing.drain() == [*published[:-1], later]
     assert billing.group.missed == 1
+
+
+@pytest.mark.parametrize(
+    "retention",
+    [
+        Retention(),
+        Retention(max_messages=5),
+        Retention(max_bytes=5 * model.message_bytes(bytes(10), {})),
+    ],
+)
+def test_the_fast_path_writes_what_a_publish_would(billing: Billing, retention: Retention) -> None:
+    """It takes every plain publish of a run, and pushes out the same old messages."""
+    billing.apply(TopicCreate(NS, "orders.a", retention))
+    for _ in range(5):
+        billing.publish(size=10)
+    commands = [TopicPublish(NS, "orders.a", bytes(size)) for size in (10, 15, 5)]
+    write = plain_publishes(BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM]))
+    writes = [write(each, billing.published + n) for n, each in enumerate(commands, 1)]
+    for command, written in zip(commands, writes, strict=True):
+        assert written is not None
+        key, value, result, pushed_out = written
+        before = billing.keys
+        assert billing.apply(command) == result
+        assert billing.live[key].value == value
+        assert list(pushed_out) == [each for each in before if each not in billing.keys]
+
+
+def test_the_fast_path_ends_before_it_would_push_out_its_own_messages(billing: Billing) -> None:
+    billing.apply(TopicCreate(NS, "orders.a", Retention(max_messages=4)))
+    for _ in range(4):
+        billing.publish()
+    write = plain_publishes(BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM]))
+    writes = [write(TopicPublish(NS, "orders.a", b""), billing.published + n) for n in (1, 2, 3, 4)]
+    assert [each is not None for each in writes] == [True, True, True, False]
 
 
 def test_unstarted_messages_return_to_the_front(billing: Billing) -> None:
@@ -501,6 +537,24 @@ def test_a_busy_consumer_gets_no_suspect_in_format_6(billing: Billing) -> None:
     assert places(billing.take()) == [suspect]
 
 
+@pytest.mark.parametrize(("idle", "other"), [(3, 4), (4, 3)])
+def test_a_suspect_concerns_only_its_own_consumer_in_format_6(
+    billing: Billing, idle: int, other: int
+) -> None:
+    """An idle consumer gets it while another is busy, and the other one keeps getting messages."""
+    billing.format = 6
+    billing.set(tries=2)
+    suspect = billing.publish()
+    billing.take(2)
+    billing.publish()
+    billing.take(other)
+    billing.end_session(2)
+    assert places(billing.take(idle)) == [suspect]
+    later = billing.publish()
+    assert not billing.take(idle).token
+    assert places(billing.take(other)) == [later]
+
+
 # ---------------------------------------------------------------- dead letters and gaps
 
 
@@ -523,6 +577,44 @@ def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] |
     assert billing.group.dropped == 3
     billing.apply(DeadLetterDrop(NS, GROUP))
     assert billing.group.dead_bytes == 0
+
+
+@pytest.mark.parametrize(("size", "kept"), [(12_000, 2), (12_600, 1)])
+def test_dead_letters_may_use_a_sixteenth_of_the_quota(
+    billing: Billing, size: int, kept: int
+) -> None:
+    """Members of two releases must drop the same letters."""
+    billing.state.quota_bytes = 16 * 25_000
+    billing.set()
+    for _ in range(2):
+        billing.publish(size=size)
+    reject_all(billing)
+    assert billing.group.dead == kept
+
+
+def test_dead_letters_do_not_grow_in_a_full_cluster(billing: Billing) -> None:
+    """A new one displaces as many old ones as it needs room."""
+    billing.set()
+    for _ in range(3):
+        billing.publish(size=1000)
+    reject_all(billing)
+    billing.publish(size=2000)
+    taken, before, quota = billing.take(), billing.group.dead_bytes, 400_000
+    billing.apply(Put(b"filler", bytes(quota + growth.reserve_bytes(quota) // 2)))
+    billing.state.quota_bytes = quota
+    billing.settle(taken, back=[GivenBack(0, "no", is_dead=True)])
+    assert (billing.group.dead, billing.group.dropped) == (2, 2)
+    assert billing.group.dead_bytes <= before
+
+
+def test_a_full_batch_and_its_settlement_are_reported(billing: Billing) -> None:
+    """More may wait behind a batch that has reached its limit."""
+    billing.set()
+    billing.publish()
+    assert not (taken := billing.take(limit=2)).has_more
+    settled = billing.settle(taken, back=[GivenBack(0, is_unused=True)])
+    assert (settled.revision, settled.changed) == (billing.published, True)
+    assert billing.take(limit=1).has_more
 
 
 def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) -> None:
@@ -738,6 +830,28 @@ def test_an_abandoned_pattern_blocks_nothing_and_loses_nothing(
     assert billing.group.waiting == 0
 
 
+def test_an_abandoned_pattern_is_removed_after_a_day(billing: Billing) -> None:
+    billing.set("orders.>", joins=True)
+    billing.set("refunds.>", joins=True)
+    [interval_ms] = billing.timers_of("attendance").values()
+    assert ABSENCES_MAX * interval_ms == 24 * 3_600_000
+
+
+def test_a_wider_pattern_reports_what_the_group_has_already_missed(billing: Billing) -> None:
+    """The gap begins after the last message that the group has read."""
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 2, 0)))
+    billing.set("orders.a")
+    for _ in range(2):
+        billing.publish()
+    billing.drain()
+    messages = [billing.publish() for _ in range(4)]
+    billing.set("orders.>")
+    billing.fire("tidy")
+    taken = billing.take()
+    assert (places(taken), ranges(taken.gaps)) == (messages[2:], [(3, 4)])
+    assert billing.group.missed == 2
+
+
 def test_setting_the_pattern_replaces_all_others(billing: Billing) -> None:
     """Their holds and index records go; the number of patterns is bounded."""
     billing.apply(TopicCreate(NS, "t0.a", Retention(0, 1, 0)))
@@ -772,6 +886,46 @@ def test_a_group_of_format_5_carries_on(billing: Billing) -> None:
     assert billing.drain(pattern="orders.>") == [first, parked]
 
 
+def test_format_5_stores_messages_with_the_ten_fields_of_its_release(billing: Billing) -> None:
+    """Members of that release must compute the same records."""
+    billing.format = 5
+    billing.set()
+    billing.publish()
+    billing.take()
+    [batch] = billing.scan(*records.all_of("batch", NS, GROUP, billing.group.created_revision))
+    assert [len(item) for item in msgspec.msgpack.decode(batch.value)] == [10]
+
+
+def test_a_removed_group_leaves_no_timer_of_its_batches(billing: Billing) -> None:
+    billing.set()
+    billing.publish()
+    billing.take()
+    assert billing.timers_of("within")
+    billing.apply(ConsumerGroupRemove(NS, GROUP))
+    billing.fire("remove")
+    assert not billing.timers_of("within")
+
+
+def test_a_restored_group_resumes_its_checks_and_retries(billing: Billing) -> None:
+    """Timers are not part of the history."""
+    billing.set("orders.>", joins=True)
+    billing.set("refunds.>", joins=True)
+    message = billing.publish()
+    billing.settle(billing.take(pattern="orders.>"), back=[GivenBack(0, delay_ms=60_000)])
+    kinds = dict(
+        zip(billing.kinds(), [key for key in billing.keys if b"topics" in key], strict=True)
+    )
+    assert DOMAIN.on_return is not None
+    with billing.entry() as txn:
+        for key in billing.timers:
+            txn.cancel_timer(key)
+        for kind in ("group", "later"):
+            DOMAIN.on_return(txn, billing.live[kinds[kind]])
+    assert billing.timers_of("attendance")
+    billing.fire("later")
+    assert billing.drain(pattern="orders.>") == [message]
+
+
 def test_operators_see_what_is_in_flight_and_what_waits(billing: Billing) -> None:
     """The oldest waiting message may be unread or await its redelivery."""
 
@@ -790,3 +944,13 @@ def test_operators_see_what_is_in_flight_and_what_waits(billing: Billing) -> Non
     assert oldest() == messages[2]
     billing.settle(taken, back=[GivenBack(0)])
     assert oldest() == messages[0]
+
+
+def test_a_used_up_allowance_refuses_only_a_new_pattern(billing: Billing) -> None:
+    """It would need an index, while the known one works off the backlog."""
+    billing.set(joins=True)
+    message = billing.publish()
+    with mock.patch.object(EntryTxn, "quota_refusal", return_value=NoSpace("no allowance left")):
+        with pytest.raises(NoSpace):
+            billing.take(pattern="refunds.>")
+        assert places(billing.take(pattern="orders.>")) == [message]
