@@ -31,7 +31,16 @@ PAGE = ROOT / "docs" / "performance.md"
 README = ROOT / "README.md"
 DETAILS = Path(__file__).resolve().with_name("README.md")
 ABSENT = "not measured"
-HEADLINE = ("put_c1", "put_c64", "get_c64", "lock_handover", "locks_c64", "pubsub")
+HEADLINE = {
+    "lock_2ms_follower": "Lock and unlock",
+    "handover_2ms_follower": "Hand a lock to the next waiter",
+    "register_2ms_follower": "Register an instance, until a watcher sees it",
+    "discover_20ms_follower": "Discover instances, with 20 ms between members",
+    "failover_killed": "Pause in writes when the leader is killed",
+    "failover_frozen": "Pause in writes when the leader freezes",
+}
+"""The rows of the README, which describes their conditions."""
+OWN_FIGURES = ("put_c1", "put_c64", "get_c64", "lock_handover", "locks_c64", "pubsub")
 BUSY_PERCENT = 25
 """If other programs typically took more of one core, the page says that the machine was busy."""
 ZONES_INTRODUCTION = """\
@@ -103,9 +112,17 @@ def zones(run: Run) -> str:
 
 
 def headline(run: Run) -> str:
+    """Locks, discovery and failover on three members, beside etcd."""
+    rows = (
+        [title, figure(run, name), figure(run, name, "etcd")] for name, title in HEADLINE.items()
+    )
+    return table(["Three members", "Coordinator", f"etcd {run.versions.get('etcd', '')}"], rows)
+
+
+def own_figures(run: Run) -> str:
     """Our own figures, for one member and for three."""
     rows = []
-    for name in HEADLINE:
+    for name in OWN_FIGURES:
         three = f"{name}_on_three"
         on_three = figure(run, three) if three in COMPARED else "–"
         rows.append([COMPARED[name].title, figure(run, name), on_three])
@@ -199,7 +216,7 @@ def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
     return {
         PAGE: {
             "zones": f"{ZONES_INTRODUCTION}\n\n{zones(run)}",
-            "headline figures": headline(run),
+            "one machine": own_figures(run),
             "failover": failover(run),
             "fairness": fairness(run),
             "servers": servers(run),
