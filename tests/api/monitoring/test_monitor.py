@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
 import httpx
 import pytest
 
+from coordinator.api.monitoring.formatting import span
 from coordinator_sdk import Client, InvalidRequest, Lock
 from coordinator_sdk.cluster import ClusterEvent, ClusterFinding
 from coordinator_sdk.testing import EmbeddedCoordinator, embedded
@@ -77,9 +77,9 @@ async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinat
             await holder.release()
         server.clock.advance(10)
         over = await event(client, "lock_stuck_over", "nightly")
-        held = re.fullmatch(r"Resolved: lock 'nightly' was held for (\d+) s", over.what)
-        assert held is not None
-        assert (over.level, int(held[1])) == ("info", (over.time_ms - found.since_ms) // 1000)
+        # On a shared log, minutes may have passed until the member has made the finding.
+        held = span(over.time_ms - found.since_ms)
+        assert (over.level, over.what) == ("info", f"Resolved: lock 'nightly' was held for {held}")
         assert all(each.kind != "lock_stuck" for each in await client.cluster.findings())
 
 
