@@ -165,7 +165,7 @@ ci: ## Run the CI checks
 	@exec .ci/run
 
 .PHONY: test-nightly
-test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator mutations fuzzing drills recipes programs agent kubernetes-login image install leaks variants coverage"
+test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator drills", by default all
 	@exec .ci/nightly $(PARTS)
 
 ##@ Benchmarks, drills, fuzzing and simulation

@@ -18,8 +18,6 @@ jobs:
           - test-nightly PARTS=simulator
           - test-nightly PARTS=mutations
           - test-nightly PARTS=fuzzing
-          - test-nightly PARTS=drills
-          - test-nightly PARTS=recipes
           - test-nightly PARTS=postgres
           - test-nightly PARTS=etcd
           - test-nightly PARTS=programs
@@ -41,23 +39,27 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # It installs etcd, PostgreSQL and other programs.
       - run: make ${{ matrix.arguments }}
 
-  image:
+  # These parts start containers or create mount namespaces.
+  as-root:
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments:
+          - test-nightly PARTS=drills
+          - test-nightly PARTS=rehearsal
+          - test-nightly PARTS=recipes
+          - test-nightly PARTS=image
+          - test-nightly PARTS=install
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The rehearsal upgrades from the previous release.
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      # Building and starting the image need root, and git must then accept the runner's checkout.
+      - uses: mamba-org/setup-micromamba@v2
+      # Otherwise Git refuses to let root use the runner's checkout.
       - run: sudo git config --global --add safe.directory "$PWD"
-      - run: sudo env "PATH=$PATH" make test-nightly PARTS=image
-
-  install:
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v4
-      # This job uses the system's Python, because the test hides /opt, where setup-python installs.
-      - run: sudo git config --global --add safe.directory "$PWD"
-      - run: sudo env "PATH=$PATH" make test-nightly PARTS=install
+      - run: sudo env "PATH=$PATH" make ${{ matrix.arguments }}
