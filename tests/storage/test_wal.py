@@ -147,14 +147,15 @@ def write_until_spare(bench: DiskLogBench) -> int:
 
 
 def fill(bench: DiskLogBench, disk: FaultyDisk, outcomes: list[Any]) -> int:
-    """Submit on a disk that takes no new files until the log says so; return the next index."""
+    """Use the spare segment on a disk that takes no new files; return the next index."""
     index = write_until_spare(bench)
-    outcomes += [None] * (index - 1)
     disk.faults["create"] = errno.ENOSPC
-    while bench.log.state is LogState.OPEN:
-        bench.log.submit(batch(index, index, size=2000), outcomes.append)
+    while bench.log._syncs.log.has_spare:
+        bench.write(batch(index, index, size=2000))
         index += 1
-        bench.calls.get(timeout=30)()
+    # A few more writes could fill this small segment before the log has noticed the full disk.
+    bench.run_until(lambda: bench.log.state is LogState.NO_SPACE)
+    outcomes += [None] * (index - 1)
     return index
 
 
