@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 WITHOUT_POLLING = """
 for (const name of ["setTimeout", "setInterval"]) {
   const start = window[name];
-  const isPoll = (ms) => [3000, 5000, 10000, 15000].includes(ms);
+  const isPoll = (ms) => [1000, 3000, 5000, 10000, 15000].includes(ms);
   window[name] = (work, ms, ...rest) => (isPoll(ms) ? 0 : start(work, ms, ...rest));
 }
 """
@@ -120,6 +120,24 @@ def test_the_status_history_follows_the_instances(tab: Tab, client: Client) -> N
         instance.set_status("critical")
         expect(newest).to_contain_text("critical")
     expect(newest).to_contain_text("deregistered")
+
+
+@pytest.mark.parametrize(
+    ("max_messages", "summary"),
+    [(100, "4 stored messages (1 to 4)"), (3, "3 stored messages (2 to 4)")],
+)
+def test_the_count_of_a_topic_follows_its_live_tail(
+    tab: Tab, client: Client, max_messages: int, summary: str
+) -> None:
+    """The count includes every message that the tail shows, up to the topic's limit."""
+    client.topics.create("orders", max_messages=max_messages)
+    client.topics.publish("orders", "order 1")
+    tab.open("topics", "orders")
+    expect(tab.fact("tail")).to_contain_text("order 1")
+    for number in (2, 3, 4):
+        client.topics.publish("orders", f"order {number}")
+    expect(tab.fact("tail")).to_contain_text("order 4")
+    expect(tab.fact("topic")).to_contain_text(summary)
 
 
 def test_the_tables_of_a_consumer_group_follow_its_counts(tab: Tab, client: Client) -> None:

@@ -1,5 +1,7 @@
 <!-- One topic: its retention, its live messages and its subscribers. -->
 <script lang="ts">
+  import type { TopicMessage } from "coordinator-sdk/protocol";
+
   import { records } from "../../lib/systemkey";
   import { count, plural, size, span } from "../../lib/format";
   import { place } from "../../state/place.svelte";
@@ -16,7 +18,7 @@
   import Publish from "./Publish.svelte";
   import Subscriptions from "../../ui/Subscriptions.svelte";
   import Tail from "./Tail.svelte";
-  import { keeps, perSecond, Rates } from "./topics";
+  import { including, keeps, perSecond, Rates } from "./topics";
 
   let { name }: { name: string } = $props();
 
@@ -24,6 +26,9 @@
     scopes: () => [records(place.namespace, "topics", "topic", name)],
     everyMs: 1_000,
   });
+  /** The newest message in the live tail, which is ahead of the poll. */
+  let newest = $state.raw<TopicMessage>();
+  const current = $derived(topic.value && including(topic.value, place.isPast ? undefined : newest));
   /** Whether the URL selects a message, which is then shown first. */
   const isAtMessage = $derived(place.filters.has("from"));
   const measured = new Rates();
@@ -31,19 +36,14 @@
   let dialog = $state<"" | "keep" | "delete">("");
   const mayOperate = $derived(session.mayChange("topic:operate", name));
   const mayPublish = $derived(session.mayChange("topic:publish", name));
-
-  /** In the present, the live tail is ahead of the polled last sequence, so the range is left open. */
-  function range(first: number, last: number): string {
-    return place.isPast ? `${count(first)} to ${count(last)}` : `from #${count(first)}`;
-  }
 </script>
 
 <Detail domain="topics" {name}>
   {#snippet summary()}
-    {#if topic.value}
-      {@const { messages, first_sequence, last_sequence, bytes, retention, rule, max_idle_ms } = topic.value}
+    {#if current}
+      {@const { messages, first_sequence, last_sequence, bytes, retention, rule, max_idle_ms } = current}
       <span data-fact="topic">
-        {plural(messages, "stored message")}{messages ? ` (${range(first_sequence, last_sequence)})` : ""},
+        {plural(messages, "stored message")}{messages ? ` (${count(first_sequence)} to ${count(last_sequence)})` : ""},
         {size(bytes)}. Retention: {keeps(retention)}.
         {#if rule}
           <span data-fact="rule">
@@ -69,12 +69,12 @@
       {#if topic.value}<Messages {name} last={topic.value.last_sequence} />{/if}
     </Card>
   {:else}
-    {#if topic.value && isAtMessage}<Earlier topic={topic.value} />{/if}
+    {#if current && isAtMessage}<Earlier topic={current} />{/if}
     <div class="beside" class:alone={!mayPublish}>
-      <Tail {name} />
+      <Tail {name} onshow={(message) => (newest = message)} />
       {#if mayPublish}<Card title="Publish"><Publish {name} /></Card>{/if}
     </div>
-    {#if topic.value && !isAtMessage}<Earlier topic={topic.value} />{/if}
+    {#if current && !isAtMessage}<Earlier topic={current} />{/if}
     {#if mayPublish}{#key place.namespace}<Planned topic={name} />{/key}{/if}
     <Card title="Subscriptions on this member"><Subscriptions topic={name} /></Card>
   {/if}

@@ -1,4 +1,5 @@
 <script lang="ts">
+  import type { TopicMessage } from "coordinator-sdk/protocol";
   import { untrack } from "svelte";
 
   import { count } from "../../lib/format";
@@ -9,7 +10,8 @@
   import Message from "./Message.svelte";
   import { TopicTail } from "./tail.svelte";
 
-  let { name }: { name: string } = $props();
+  /** `onshow` is called with the newest message whenever more are shown. */
+  let { name, onshow }: { name: string; onshow: (newest: TopicMessage) => void } = $props();
 
   // svelte-ignore state_referenced_locally -- another topic is another component
   const tail = new TopicTail(place.namespace, name);
@@ -30,6 +32,11 @@
       clearInterval(timer);
       stop();
     };
+  });
+
+  $effect(() => {
+    const [message] = tail.messages;
+    if (message) onshow(message);
   });
 
   async function look(): Promise<void> {

@@ -1,6 +1,6 @@
-/** Formatting of topics' retention. */
+/** Counts, rates and retention of topics, as the pages show them. */
 
-import type { Retention, TopicInfo } from "coordinator-sdk/protocol";
+import type { Retention, TopicInfo, TopicMessage } from "coordinator-sdk/protocol";
 
 import { count, plural, size, span } from "../../lib/format";
 
@@ -11,6 +11,16 @@ export function keeps({ max_age_ms, max_messages, max_bytes }: Retention): strin
     max_bytes && size(max_bytes),
   ];
   return limits.filter(Boolean).join(", ") || "unlimited";
+}
+
+/** Add to a polled topic the messages that were published since, up to `newest`. */
+export function including(topic: TopicInfo, newest: TopicMessage | undefined): TopicInfo {
+  // An older message belongs to a deleted topic of the same name.
+  if (!newest || newest.timestamp_ms < topic.created_ms) return topic;
+  const added = newest.sequence - topic.last_sequence;
+  if (added <= 0) return topic;
+  const messages = Math.min(topic.messages + added, topic.retention.max_messages || Infinity);
+  return { ...topic, messages, first_sequence: newest.sequence - messages + 1, last_sequence: newest.sequence };
 }
 
 /** Messages per second, computed from successive counts. */
