@@ -18,6 +18,9 @@ PAUSE_SECONDS = 0.4
 
 async def work(client: Client) -> None:
     """Place orders indefinitely, retrying each failed order with the same ID."""
+    async with client.services.watch(common.SERVICE) as changes:
+        while not await anext(changes):
+            pass  # No instance has started yet.
     async with httpx.AsyncClient(transport=client.services.transport()) as http:
         while True:
             order = {"id": uuid.uuid4().hex[:12], "item": random.choice(ITEMS)}
