@@ -82,6 +82,7 @@ def test_an_invalid_config_file_is_rejected(tmp_path: Path) -> None:
     assert "name: must be a string" in found[1]
 
 
+@pytest.mark.medium
 def test_every_setting_has_all_its_sources() -> None:
     """Every setting is read from flag and environment, and has help."""
     for flag, one in setting_fields().items():

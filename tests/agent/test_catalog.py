@@ -66,6 +66,7 @@ def start(tmp_path):
         yield start
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("size", [500, 5000])
 async def test_a_change_a_second_writes_less_than_a_gigabyte_a_day(start, size):
     agent, clock = await start(), Mock()
@@ -80,6 +81,7 @@ async def test_a_change_a_second_writes_less_than_a_gigabyte_a_day(start, size):
     assert sum(sizes) / 1000 * 86_400 < 1e9
 
 
+@pytest.mark.medium
 async def test_the_index_grows_across_a_crash_although_the_saved_catalog_is_old(start):
     agent = await start()
     agent._catalog.replace(7, 1, [instance("web", str(number)) for number in range(5000)])

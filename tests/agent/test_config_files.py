@@ -101,6 +101,7 @@ async def test_a_disk_that_fails_halfway_changes_nothing(store, registry, load, 
     assert (registry.services, store.read_services()) == before
 
 
+@pytest.mark.medium
 async def test_a_reload_keeps_what_the_files_do_not_define(registry, load):
     await registry.register(parse_service({"Name": "api"}))
     await load(service=WEB, check={"id": "dropped", "service_id": "web", "ttl": "1h"})

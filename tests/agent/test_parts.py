@@ -54,6 +54,7 @@ async def test_instances_of_an_emptied_cluster_stay_for_a_while():
     assert catalog.index_of(topic_of("gone")) > index > 100
 
 
+@pytest.mark.medium
 async def test_the_index_of_a_forgotten_service_does_not_fall():
     catalog = Catalog(Waiters(), "host")
     catalog.replace(7, 1, [instance(f"s{number}") for number in range(DELETED_MAX + 1)])

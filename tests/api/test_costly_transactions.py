@@ -88,6 +88,7 @@ async def test_reads_that_would_exhaust_memory_are_refused(connection, first, re
     check_scan_limit(connection.node.keyspace, Txn(success=[first, read], failure=[read]))
 
 
+@pytest.mark.medium
 async def test_an_unrelated_deletion_changes_nothing(connection):
     """Reads of a range's first key stay cheap unless the transaction deletes in that range."""
     first_keys = [Txn(success=[Range(b"k", b"l", limit=1)] * 30)] * 30

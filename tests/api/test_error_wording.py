@@ -37,6 +37,7 @@ def test_a_name_that_quotes_a_stored_text_is_unchanged() -> None:
     assert current_wording(message) == message
 
 
+@pytest.mark.medium
 async def test_a_client_gets_the_current_wording_and_the_details(
     coordinator_client: Client,
 ) -> None:

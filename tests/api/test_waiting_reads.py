@@ -105,6 +105,7 @@ async def test_a_queued_read_reports_compaction(node: SmallNode) -> None:
         await task
 
 
+@pytest.mark.medium
 async def test_a_queued_read_is_authorized_again() -> None:
     """A user who lost a permission gets nothing that was written afterwards."""
     small = Small()
@@ -169,6 +170,7 @@ async def test_a_watch_names_the_revision_after_which_it_starts() -> None:
     assert connection.answers[id][0] + 1 == item.revision == node.revision
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("changes_per_turn", [1, 2])
 async def test_blame_names_each_change_once(
     node: SmallNode, monkeypatch: pytest.MonkeyPatch, changes_per_turn: int

@@ -49,6 +49,7 @@ def test_a_request_that_blocks_others_is_reported() -> None:
     assert complaints([curve(NOTHING, [0.0] * 3, 2.0), slow]) == []
 
 
+@pytest.mark.medium
 def test_a_bad_result_stands_and_a_partial_run_writes_no_page(monkeypatch, tmp_path) -> None:
     """A subject is measured once, whatever its result."""
     measured = []

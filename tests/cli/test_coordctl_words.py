@@ -99,6 +99,7 @@ def test_invalid_durations_are_rejected(text: str) -> None:
         seconds(text)
 
 
+@pytest.mark.medium
 def test_flags_and_arguments_mix_in_any_order() -> None:
     """Flags and arguments mix in any order, global flags also before the command."""
     found = parse("-w", "json", "get", "--prefix", "a", "--limit", "3", "--endpoints=h:1", "b")
@@ -153,6 +154,7 @@ def test_endpoints_fall_back_to_the_environment(monkeypatch: pytest.MonkeyPatch)
     assert context_of(flag).endpoints == ["https://[::1]:7"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("name", ["table", "bogus"])
 def test_an_unsupported_output_format_is_rejected(name: str) -> None:
     """A format that a command lacks is rejected with a list of those it has."""
@@ -161,6 +163,7 @@ def test_an_unsupported_output_format_is_rejected(name: str) -> None:
     assert refusal.value.status == 4
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("bad", ["ftp://x", "http://u:p@h:1", "http://h:1/path", "h:port"])
 def test_bad_endpoints_are_refused(bad: str) -> None:
     """An endpoint that is malformed or holds credentials is rejected before anything is sent."""
@@ -179,6 +182,7 @@ def test_a_lock_may_have_any_name() -> None:
     assert parse("lock", "x", "ls", "-w", "json").args == ["x", "ls"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "words",
     [
@@ -357,6 +361,7 @@ def test_answers_look_as_in_etcdctl() -> None:
     assert output.record_lines(record, True) == b"\\x6b\n\\x76\n"
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_terminal", [True, False])
 def test_put_prompts_for_a_value_only_at_a_terminal(
     is_terminal: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -370,6 +375,7 @@ def test_put_prompts_for_a_value_only_at_a_terminal(
     assert ("Ctrl-D" in capsys.readouterr().err) == is_terminal
 
 
+@pytest.mark.medium
 def test_lock_list_hints_at_lock_ls(capsys: pytest.CaptureFixture[str]) -> None:
     """`lock list` names the command that was probably meant, before it connects or waits."""
     for words in ("list", "lists", "list true", "--name list"):
@@ -390,6 +396,7 @@ def test_ls_and_list_are_synonyms() -> None:
     assert parse("lock", "list").run is lock.hold
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("words", "text"),
     [

@@ -46,6 +46,7 @@ def test_the_most_used_settings_come_first(capsys: pytest.CaptureFixture[str]) -
     assert sorted(flags) == sorted([*setting_fields(), "config-file"])
 
 
+@pytest.mark.medium
 def test_coordctl_lists_commands_before_flags() -> None:
     """Commands are listed in sections before the global flags, which only the first page has."""
     page = coordctl.build_parser().format_help()

@@ -64,6 +64,7 @@ def test_a_missing_dashboard_is_reported(
     assert ["no dashboard: the page at /" in line for line in caplog.messages] == [False, True]
 
 
+@pytest.mark.medium
 def test_garbage_collections_stay_small_as_the_heap_grows() -> None:
     """As long-lived objects accumulate, each collection scans a small part, so pauses stay
     short."""
@@ -93,6 +94,7 @@ def test_abbreviated_flags_are_rejected(capsys: pytest.CaptureFixture[str]) -> N
     capsys.readouterr()
 
 
+@pytest.mark.medium
 def test_config_show(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     """Every setting is shown, with its origin if asked for."""
     monkeypatch.setenv("COORDINATOR_MAX_TXN_OPS", "64")

@@ -107,6 +107,7 @@ def test_the_manual_is_built_by_one_process_at_a_time(tmp_path: Path) -> None:
     assert log.read_text() == "built\n"
 
 
+@pytest.mark.medium
 def test_the_manual_and_the_tests_install_packages_in_turn(tmp_path: Path) -> None:
     """`make test` in a second terminal and the manual's packages take turns in the one `.venv`."""
     folder, log = tmp_path / "tools/manual", tmp_path / ".venv/.manual.log"

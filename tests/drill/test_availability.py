@@ -57,6 +57,7 @@ def test_a_served_client_does_not_hide_a_stalled_one() -> None:
     assert service([served, stalled], 10, 20) == expected
 
 
+@pytest.mark.medium
 async def test_a_failed_call_is_no_service() -> None:
     """A client's error counts as a failure, and any other exception ends the trial."""
     probe = Probe(AsyncMock(side_effect=[OSError, None, KeyError]), (OSError,))

@@ -53,6 +53,7 @@ def within_memory(parse: Parse, inputs: dict[str, bytes]) -> list[bool]:
     return accepted
 
 
+@pytest.mark.medium
 def test_seeds_are_accepted(target: Target) -> None:
     """Every seed is valid, so that fuzzing starts behind the parser's first check."""
     module, parse = target
@@ -77,6 +78,7 @@ def test_mutations_get_a_result_or_the_parsers_own_error(target: Target) -> None
     assert set(within_memory(parse, {"empty": b"", **inputs})) == {True, False}
 
 
+@pytest.mark.medium
 def test_every_target_is_listed_with_modules_that_it_imports() -> None:
     """`make fuzz-parsers` knows every target, and the modules that it instruments exist."""
     files = Path(__file__).parent.glob("*.py")

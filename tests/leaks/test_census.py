@@ -49,6 +49,7 @@ async def test_growth_is_reported(leak: Callable[[Holder], None], report: str) -
         census.assert_no_growth()
 
 
+@pytest.mark.medium
 def test_a_named_cache_may_grow() -> None:
     holder = Holder()
     with_cache = Census(holder, packages=())

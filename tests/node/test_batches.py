@@ -88,6 +88,7 @@ async def test_all_protocols_share_a_batch(member: Running, batch_sizes: list[in
     assert batch_sizes == [6]
 
 
+@pytest.mark.medium
 async def test_a_ticket_that_is_granted_in_its_own_batch_is_reported(
     member: Running, batch_sizes: list[int]
 ) -> None:
@@ -111,6 +112,7 @@ async def test_a_ticket_that_is_granted_in_its_own_batch_is_reported(
     assert batch_sizes == [3]
 
 
+@pytest.mark.medium
 async def test_health_is_checked_again_after_each_turn(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

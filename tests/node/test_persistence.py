@@ -99,6 +99,7 @@ async def test_a_full_disk_and_its_recovery_are_logged_once(
     await target.stop()
 
 
+@pytest.mark.medium
 async def test_the_log_in_memory_is_bounded_by_bytes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

@@ -136,6 +136,7 @@ async def test_the_greeting_lists_the_urls_of_all_members(member: Running) -> No
             del table[number]
 
 
+@pytest.mark.medium
 async def test_idle_clients_learn_of_member_changes(hasty: Running) -> None:
     """A client that sends nothing gets a frame without items when the members have changed."""
     async with hasty.web_socket() as socket:

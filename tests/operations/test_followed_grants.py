@@ -40,6 +40,7 @@ async def test_the_greeting_enables_reports_of_ended_grants(tmp_path: Path) -> N
             assert (state.state, state.reason) == ("released", "stuck")
 
 
+@pytest.mark.medium
 async def test_a_lost_grant_is_reported_after_reacquiring(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -32,6 +32,7 @@ def test_the_slowest_requests_are_kept_with_their_caller() -> None:
     assert len(slow.slowest(10_000)) <= 2 * KEPT_MAX
 
 
+@pytest.mark.medium
 async def test_requests_are_timed_after_the_first_listing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -175,6 +175,7 @@ def test_a_refused_candidate_waits_for_voters_whose_disks_are_as_slow_as_its_own
     assert kinds(candidate.fire_timer()) == [POLL, POLL]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_steady", [True, False])
 @pytest.mark.parametrize(("voters", "dead"), [(3, 1), (3, 0), (5, 2), (5, 1), (5, 0)])
 def test_elections_finish_although_syncs_take_several_timeouts(voters, dead, is_steady):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -36,6 +37,7 @@ def test_a_learner_does_not_count_for_the_majority():
     assert table.judge(10, VOTERS) == (10, (1, 2), (7, 8, 9), False)
 
 
+@pytest.mark.medium
 @given(st.integers(1, 500), st.lists(st.integers(1, 500), max_size=20))
 def test_the_reported_range_contains_the_diverging_entry(parted: int, entries: list[int]):
     """In whatever order chains arrive, the entry at which two members diverged lies in the reported

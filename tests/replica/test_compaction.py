@@ -58,6 +58,7 @@ def test_compaction_makes_no_revision():
     assert member.machine.keyspace.revision == revision
 
 
+@pytest.mark.medium
 def test_sweep_is_sliced_and_deterministic():
     """Each entry drops at most its share, and a replay drops the same at the same entry."""
     member = churned(4 * SWEEP_PER_ENTRY)

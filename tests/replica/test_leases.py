@@ -94,6 +94,7 @@ def test_new_leader_gives_the_full_ttl():
     assert member.machine.keyspace.leases.get(5) is None
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("keys", [0, 1, 30])
 def test_mass_expiry_is_proposed_one_batch_at_a_time(keys: int):
     """However many leases are due, one batch of records is in flight; the next follows when that is
@@ -224,6 +225,7 @@ def test_keys_are_deleted_with_their_lease_in_one_revision(how: object):
     ]
 
 
+@pytest.mark.medium
 def test_hooks_beyond_a_thousand_continue():
     """Beyond 1,000 records the hooks run in continuation entries, in order, across a restart."""
     member = SteppedMember((PROBE,))
@@ -300,6 +302,7 @@ def test_rolled_back_entries_leave_lease_deadlines_alone():
     assert [body.lease for body in expiries(member)] == [5]
 
 
+@pytest.mark.medium
 def test_deferred_records_are_not_decoded_one_by_one(monkeypatch):
     """The entry that ends a very large session decodes the keys of the hooks that it runs."""
     member = SteppedMember((PROBE,))

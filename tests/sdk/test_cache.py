@@ -360,6 +360,7 @@ async def test_a_process_starts_from_the_copy_on_disk(
         assert "is not used" in caplog.text
 
 
+@pytest.mark.medium
 @pytest.mark.asyncio(loop_scope="module")
 async def test_a_copy_is_saved_less_often_the_larger_it_is(
     member: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -392,6 +393,7 @@ async def test_a_copy_is_saved_less_often_the_larger_it_is(
         assert saved_revision() == near.revision > second
 
 
+@pytest.mark.medium
 @pytest.mark.asyncio(loop_scope="module")
 async def test_a_failing_disk_is_reported_once(
     member: Running, tmp_path: Path, caplog: pytest.LogCaptureFixture

@@ -375,6 +375,7 @@ async def test_a_trial_reaches_a_stable_share_of_the_instances(member: Running) 
             assert (config.value, config.on_trial) == (new, False)
 
 
+@pytest.mark.medium
 @anew
 async def test_history_records_when_where_and_why(member: Running) -> None:
     """Each version records when it was written, from where and why; any of them can be restored,
@@ -404,6 +405,7 @@ async def test_history_records_when_where_and_why(member: Running) -> None:
             await client.config.rollback("never")
 
 
+@pytest.mark.medium
 @anew
 async def test_concurrent_changes_are_not_lost(member: Running) -> None:
     """A change based on an older revision is rejected; concurrent changes are applied in turn."""
@@ -520,6 +522,7 @@ async def test_a_program_starts_without_the_cluster(
         assert config.value.max_items == 3
 
 
+@pytest.mark.medium
 @anew
 async def test_threads_follow_documents(member: Running) -> None:
     """The synchronous client follows documents too."""

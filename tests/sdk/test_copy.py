@@ -200,6 +200,7 @@ def test_an_intact_file_with_other_content_is_rejected(tmp_path: Path) -> None:
         file.read()
 
 
+@pytest.mark.medium
 def test_processes_share_a_file(tmp_path: Path) -> None:
     """A reader gets a complete copy while other processes write."""
     files = [CopyFile(tmp_path, SCOPE, []) for _ in range(3)]

@@ -83,6 +83,7 @@ async def test_pem_is_read_however_it_was_saved(
             await client.kv.put("a")
 
 
+@pytest.mark.medium
 async def test_a_ca_without_key_usage_is_trusted_on_every_python(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,6 +103,7 @@ async def test_a_ca_without_key_usage_is_trusted_on_every_python(
     assert not dialling_context().verify_flags & ssl.VERIFY_X509_STRICT
 
 
+@pytest.mark.medium
 async def test_an_encrypted_key_is_reported(tmp_path: Path) -> None:
     """A password-protected private key is reported as such, by its own name."""
     authority = Authority(tmp_path)

@@ -42,6 +42,7 @@ def instance(number: int, status: str = PASSING, weight: int = 1) -> Instance:
     return Instance("default", "web", f"{number:06d}", 1, weight=weight, status=status)
 
 
+@pytest.mark.medium
 def test_a_service_watch_stays_cheap_and_sorted() -> None:
     """A change takes hardly more steps among thousands of instances; each list is complete, sorted,
     filtered by status, and yielded only if it differs."""

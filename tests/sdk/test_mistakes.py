@@ -83,12 +83,14 @@ async def test_a_wrong_port_is_reported_with_the_real_one(
         assert f"127.0.0.1 port {listener.getsockname()[1]}" in caplog.text
 
 
+@pytest.mark.medium
 def test_a_plain_with_names_the_synchronous_client(coordinator_client: Any) -> None:
     for target in (coordinator_client, coordinator_client.locks.lock("a")):
         with pytest.raises(TypeError, match=r"async with.*coordinator_sdk\.sync"), target:
             pass
 
 
+@pytest.mark.medium
 async def test_a_guard_after_its_block_is_explained(coordinator_client: Client) -> None:
     async with coordinator_client.locks.lock("a") as lock:
         pass
@@ -96,6 +98,7 @@ async def test_a_guard_after_its_block_is_explained(coordinator_client: Client) 
         await coordinator_client.kv.put("a", "1", guard=lock)
 
 
+@pytest.mark.medium
 async def test_a_blocked_event_loop_is_named(
     coordinator_client: Client, coordinator_sync_client: Any
 ) -> None:
@@ -105,6 +108,7 @@ async def test_a_blocked_event_loop_is_named(
                 pass
 
 
+@pytest.mark.medium
 async def test_a_slow_cluster_is_not_called_a_blocked_event_loop(
     coordinator_client: Client,
 ) -> None:
@@ -114,6 +118,7 @@ async def test_a_slow_cluster_is_not_called_a_blocked_event_loop(
     assert not session._renewal.stall
 
 
+@pytest.mark.medium
 async def test_a_port_without_an_address_is_reported(
     coordinator_client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -140,6 +145,7 @@ def test_typed_options_match_their_methods(options: Any, method: Any) -> None:
     }
 
 
+@pytest.mark.medium
 async def test_a_transport_names_the_httpx_client_that_it_needs(
     coordinator_client: Any, coordinator_sync_client: Any
 ) -> None:
@@ -154,6 +160,7 @@ async def test_a_transport_names_the_httpx_client_that_it_needs(
         await http.get("http://orders/")
 
 
+@pytest.mark.medium
 def test_a_guessed_method_lists_the_real_ones(
     coordinator_client: Any, coordinator_sync_client: Any
 ) -> None:
@@ -174,12 +181,14 @@ async def test_an_address_that_is_not_a_host_is_reported(
             assert ("only the host name" in caplog.text) == address.endswith("8001")
 
 
+@pytest.mark.medium
 def test_an_http_request_without_a_session_is_explained(coordinator_server: Any) -> None:
     url = f"{coordinator_server.url}/v1/locks/a/acquire"
     assert "POST /v1/sessions" in httpx.post(url, json={"owner": "a"}, trust_env=False).text
     assert "send a JSON object" in httpx.post(url, trust_env=False).text
 
 
+@pytest.mark.medium
 def test_a_guessed_route_lists_similar_ones(coordinator_server: Any) -> None:
     response = httpx.post(f"{coordinator_server.url}/v1/topics/a/publish", trust_env=False)
     assert response.status_code == 404
@@ -216,6 +225,7 @@ def test_a_wrong_option_of_an_application_is_named(options: Any, message: str) -
         coordinated(service="orders", **{"port": 8001} | options)
 
 
+@pytest.mark.medium
 async def test_a_guessed_attribute_of_a_lock_or_an_application_is_explained(
     coordinator_client: Any,
 ) -> None:
@@ -234,6 +244,7 @@ async def test_tls_settings_of_another_type_are_rejected(tls: Any, foreign_port:
             pass
 
 
+@pytest.mark.medium
 async def test_mistakes_with_a_plain_websocket_are_explained(
     coordinator_server: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -276,6 +287,7 @@ def test_importing_the_client_from_the_server_names_the_sdk() -> None:
         from coordinator import Client  # type: ignore[attr-defined]  # noqa: F401
 
 
+@pytest.mark.medium
 async def test_async_with_on_the_synchronous_client_is_explained(
     coordinator_sync_client: Any,
 ) -> None:
@@ -293,6 +305,7 @@ def test_an_uncalled_lifespan_shows_the_usage() -> None:
         lifespan(FastAPI())
 
 
+@pytest.mark.medium
 def test_a_port_after_the_name_of_a_service_is_explained(coordinator_sync_client: Any) -> None:
     def unresolved(request: httpx.Request) -> httpx.Response:
         raise httpx.ConnectError("Name or service not known")
@@ -320,6 +333,7 @@ def test_an_unknown_flag_lists_those_of_the_command(capsys: Any) -> None:
     assert "to run" not in message
 
 
+@pytest.mark.medium
 def test_a_call_in_another_librarys_style_shows_the_usage(coordinator_sync_client: Any) -> None:
     client = coordinator_sync_client
     for call, usage in (
@@ -332,6 +346,7 @@ def test_a_call_in_another_librarys_style_shows_the_usage(coordinator_sync_clien
         assert usage in raised.value.__notes__[0]
 
 
+@pytest.mark.medium
 def test_other_brokers_patterns_are_explained(coordinator_sync_client: Any, caplog: Any) -> None:
     with pytest.raises(InvalidRequest, match="subscribe to each topic"):
         coordinator_sync_client.topics.subscribe(["a", "b"])
@@ -341,6 +356,7 @@ def test_other_brokers_patterns_are_explained(coordinator_sync_client: Any, capl
             assert ("the wildcards are" in caplog.text) == (pattern != "c#.>")
 
 
+@pytest.mark.medium
 def test_a_fault_outside_a_with_block_warns(
     coordinator_server: Any, coordinator_sync_client: Any
 ) -> None:
@@ -350,11 +366,13 @@ def test_a_fault_outside_a_with_block_warns(
         coordinator_server.full_disk()
 
 
+@pytest.mark.medium
 def test_a_quoted_command_is_explained(coordinator_server: Any, capsys: Any) -> None:
     assert coordctl.main(["--endpoints", coordinator_server.url, "lock", "a", "echo hi"]) == 127
     assert "remove the quotes" in capsys.readouterr().err
 
 
+@pytest.mark.medium
 async def test_a_peer_port_as_the_endpoint_is_explained(tmp_path: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     async with running(tmp_path, listen_peer_urls=(url,)):
@@ -363,6 +381,7 @@ async def test_a_peer_port_as_the_endpoint_is_explained(tmp_path: Path) -> None:
                 pass
 
 
+@pytest.mark.medium
 def test_an_event_source_on_a_route_without_a_stream_is_explained(coordinator_server: Any) -> None:
     for target, accept, is_explained in (
         ("orders?start=earliest", "text/event-stream", True),

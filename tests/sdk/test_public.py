@@ -36,6 +36,7 @@ def test_all_is_sorted_and_complete() -> None:
     assert public <= set(names)
 
 
+@pytest.mark.medium
 def test_the_synchronous_client_exports_all_its_classes() -> None:
     """`sync.__all__` has every public class that `sync.pyi` declares, except a base class."""
     stub = ast.parse(Path(sync.__file__).with_suffix(".pyi").read_text(encoding="utf-8"))

@@ -82,6 +82,7 @@ def _newest(member: Running) -> WebSocketConnection:
     return list(member.serving.websockets)[-1]
 
 
+@pytest.mark.medium
 @both
 async def test_a_burst_delays_only_its_sender(
     member: Running, shares: Shares, codec: Codec
@@ -106,6 +107,7 @@ async def test_a_burst_delays_only_its_sender(
     assert all(type(answer) is Result for answer in answers.values())
 
 
+@pytest.mark.medium
 async def test_many_named_messages_are_a_burst(member: Running, shares: Shares) -> None:
     """Requests in messages of their own are decoded and started a few at a time, in order."""
     async with named_socket(member.port) as socket:
@@ -126,6 +128,7 @@ async def test_many_named_messages_are_a_burst(member: Running, shares: Shares) 
         assert await shares.give_until(asyncio.ensure_future(receive(BURST - FEW))) == ids[FEW:]
 
 
+@pytest.mark.medium
 async def test_changes_without_a_floor_wait_for_answers(member: Running, shares: Shares) -> None:
     """However many shares are given, no more start than the cluster keeps outcomes."""
     async with named_socket(member.port) as socket:
@@ -144,6 +147,7 @@ async def test_changes_without_a_floor_wait_for_answers(member: Running, shares:
         assert await shares.give_until(asyncio.ensure_future(receive())) == {"result"}
 
 
+@pytest.mark.medium
 @both
 async def test_a_long_message_is_decoded_in_pieces(
     member: Running, shares: Shares, codec: Codec
@@ -170,6 +174,7 @@ async def test_pieces_mean_the_same_as_their_message() -> None:
     assert {tuple(json.loads(piece)[::2]) for piece in pieces} == {(3, 5)}
 
 
+@pytest.mark.medium
 async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:
     """Calls start a share at a time and in order, while a stream of renewals is served."""
     async with connected(member.port) as busy, connected(member.port) as other:
@@ -299,6 +304,7 @@ async def test_a_renewal_waits_for_an_earlier_credential() -> None:
     assert [backlog.take(1).requests[0].id for _ in range(3)] == [0, 1, 2]
 
 
+@pytest.mark.medium
 async def test_shares_go_round_as_the_log_is_applied() -> None:
     """The next share waits until the last is applied, or until there is nothing to apply."""
     replica: Any = SimpleNamespace(machine=SimpleNamespace(index=0), has_committed=True)

@@ -159,6 +159,7 @@ def goes_on(log: MemoryLog, contents: LogContents) -> None:
     log.close()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("keep_bytes", [0, 700], ids=["lost", "torn"])
 def test_power_cuts_during_recovery_lose_nothing(keep_bytes: int):
     """A power cut at any operation of a start, after one in the middle of a write, is harmless."""

@@ -100,6 +100,7 @@ def test_one_notification_per_sync(tmp_path: Path):
     assert order == list(range(1, 101))
 
 
+@pytest.mark.medium
 def test_the_duration_of_each_sync_is_reported(tmp_path):
     """The thread that syncs, writer or caller, reports the duration once per group."""
     calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
@@ -290,6 +291,7 @@ def read(path: Path) -> LogContents:
     return contents
 
 
+@pytest.mark.medium
 @pytest.mark.skipif(
     sys.platform != "linux" or os.geteuid() != 0, reason="needs the right to mount a small disk"
 )

@@ -201,6 +201,7 @@ def test_a_public_key_in_der_is_no_secret() -> None:
                 made.secret_key(secret)
 
 
+@pytest.mark.medium
 def test_weak_and_mismatched_keys_are_rejected() -> None:
     """A short RSA key, another curve, and a key of the other kind are refused."""
     from cryptography.hazmat.primitives.asymmetric import ec, rsa

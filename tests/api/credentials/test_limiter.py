@@ -122,6 +122,7 @@ def test_known_addresses_are_bounded() -> None:
     assert len(limiter._logged_in) == LOGGED_IN_MAX
 
 
+@pytest.mark.medium
 def test_memory_is_bounded() -> None:
     """Any number of unknown names and addresses takes no extra memory and evicts no entry."""
     limiter = LoginLimiter(Clock())

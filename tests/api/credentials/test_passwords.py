@@ -34,6 +34,7 @@ def test_a_hash_of_unknown_format_matches_no_password(kept: str) -> None:
     assert not verify_password("hash", kept)
 
 
+@pytest.mark.medium
 @pytest.mark.threat("password-guessing-and-user-enumeration")
 async def test_an_unknown_user_costs_the_same_hashing(monkeypatch: pytest.MonkeyPatch) -> None:
     """For an unknown user the same function runs with the same cost, and verification fails."""
@@ -56,6 +57,7 @@ async def test_an_unknown_user_costs_the_same_hashing(monkeypatch: pytest.Monkey
     room.close()
 
 
+@pytest.mark.medium
 async def test_a_correct_password_is_cached(monkeypatch: pytest.MonkeyPatch) -> None:
     """A correct password is not hashed again until it changes; a wrong one always is."""
     room = Passwords(COST)
@@ -89,6 +91,7 @@ async def test_waiting_logins_are_bounded(monkeypatch: pytest.MonkeyPatch) -> No
     room.close()
 
 
+@pytest.mark.medium
 async def test_empty_and_overlong_passwords_are_rejected() -> None:
     """An empty and a very long password are refused, and never compared."""
     room = Passwords(COST)
@@ -100,6 +103,7 @@ async def test_empty_and_overlong_passwords_are_rejected() -> None:
     room.close()
 
 
+@pytest.mark.medium
 async def test_concurrent_checks_share_one_computation(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only equal users, hashes and passwords share, and a caller that leaves disturbs nobody."""
     computed = []

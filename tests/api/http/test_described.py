@@ -40,6 +40,7 @@ async def test_no_description_is_indented_like_a_code_block(member: Running) -> 
     assert [text for text in texts if "\n\n    " in text and "::" not in text] == []
 
 
+@pytest.mark.medium
 async def test_the_document_says_what_needs_a_credential(member: Running) -> None:
     """Operations take a bearer token, except probes and those for obtaining one."""
     described = (await member.request("GET", "/openapi.json")).json

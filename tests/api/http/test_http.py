@@ -77,6 +77,7 @@ def text(value: str, encoding: str | None) -> bytes:
     return base64.b64decode(value) if encoding == "base64" else value.encode()
 
 
+@pytest.mark.medium
 async def test_a_prefix_is_listed_and_deleted(member: Running) -> None:
     """GET with a prefix lists with limit and count; DELETE with prefix=true deletes."""
     for name in ("1", "2", "3"):
@@ -101,6 +102,7 @@ async def test_a_past_revision_is_read_over_http(member: Running) -> None:
     assert (future.status, future.error["code"]) == (400, "future_revision")
 
 
+@pytest.mark.medium
 async def test_lease_operations_as_json(member: Running) -> None:
     """A key is attached to a lease, which is granted, inspected, renewed and revoked as JSON."""
     granted = await member.request("POST", "/v1/leases", {"ttl_ms": 60_000})
@@ -121,6 +123,7 @@ async def test_lease_operations_as_json(member: Running) -> None:
     ] == "lease_not_found"
 
 
+@pytest.mark.medium
 async def test_a_transaction_as_json(member: Running) -> None:
     """A transaction and its response are written as JSON with named fields and types."""
     body = {
@@ -138,6 +141,7 @@ async def test_a_transaction_as_json(member: Running) -> None:
     assert second["responses"][1]["type"] == "txn"
 
 
+@pytest.mark.medium
 async def test_sessions_as_json(member: Running) -> None:
     """Sessions are opened, read, listed and closed as JSON."""
     opened = await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000, "application": "web"})

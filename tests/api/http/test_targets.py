@@ -135,6 +135,7 @@ async def test_every_route_rejects_unknown_parameters(member: Running) -> None:
     assert (await member.request("GET", "/v1/kv?_=17&_ts=1")).status == 200
 
 
+@pytest.mark.medium
 async def test_parameters_are_read_from_signatures_as_fastapi_reads_them(member: Running) -> None:
     """Every route accepts the query parameters and checks the body that OpenAPI lists for it."""
     paths = (await member.request("GET", "/openapi.json")).json["paths"]

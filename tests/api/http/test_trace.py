@@ -62,6 +62,7 @@ def test_a_trace_is_sampled_by_its_flag() -> None:
     assert not is_sampled("")
 
 
+@pytest.mark.medium
 @pytest.mark.asyncio(loop_scope="module")
 async def test_a_sampled_trace_appears_in_the_log_and_in_blame(member: Running) -> None:
     """A request of a sampled trace is logged with its ids but not the key, and blame of the key
@@ -90,6 +91,7 @@ async def test_a_sampled_trace_appears_in_the_log_and_in_blame(member: Running) 
     assert blamed["lines"][0]["trace"] == PARENT
 
 
+@pytest.mark.medium
 @pytest.mark.asyncio(loop_scope="module")
 async def test_a_traced_request_is_a_span(member: Running, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where OpenTelemetry is set up, a request has a span below that of its caller."""

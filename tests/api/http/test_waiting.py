@@ -141,6 +141,7 @@ async def test_a_grant_that_races_with_a_hang_up_is_released(member: Running) ->
     assert (await member.request("GET", "/v1/locks/race")).json["holder"] is None
 
 
+@pytest.mark.medium
 async def test_a_named_ticket_survives_a_broken_connection(member: Running) -> None:
     """The end of the first attempt takes nothing from the second."""
     contest = await Contest(member, "locks/named").begin()
@@ -240,6 +241,7 @@ async def test_a_service_does_not_end_its_maintenance(tmp_path: Path) -> None:
         assert instance["status"] == "maintenance"
 
 
+@pytest.mark.medium
 async def test_heartbeats_fail_once_their_subject_is_gone(member: Running) -> None:
     """The released route still answers with 200."""
     own, other = await session(member), await session(member)
@@ -260,6 +262,7 @@ async def test_heartbeats_fail_once_their_subject_is_gone(member: Running) -> No
     assert (released.status, released.json) == (200, {"ttls_ms": [0]})
 
 
+@pytest.mark.medium
 async def test_taking_messages_waits(member: Running) -> None:
     """It ends empty at the timeout, or with a message; a hang-up uses up no try."""
     created = await member.request("PUT", "/v1/consumers/g", {"pattern": "work"})
@@ -293,6 +296,7 @@ async def test_a_waiting_take_ends_with_its_session(member: Running) -> None:
     assert (await task).error["code"] == "session_not_found"
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("at_once", [True, False])
 async def test_a_hang_up_behind_a_pipelined_request(member: Running, at_once: bool) -> None:
     """The ticket leaves the queue although another request has followed on the connection."""

@@ -115,6 +115,7 @@ async def test_readers_of_semaphores_and_groups_may_use_their_guards(member: Run
         )
 
 
+@pytest.mark.medium
 async def test_a_holder_needs_no_right_to_read_for_its_guard(member: Running) -> None:
     """Its guard works even after its permission was revoked, and fails once its session ends."""
     acquire = DomainPermission("lock:acquire", "guards", "y")
@@ -132,6 +133,7 @@ async def test_a_holder_needs_no_right_to_read_for_its_guard(member: Running) ->
         await ask(member, "holder", write)
 
 
+@pytest.mark.medium
 async def test_a_lease_stays_in_the_control_of_its_owner(member: Running) -> None:
     """Others can't find, renew or end it, or attach a key that its owner may not write."""
     await allow(member, "owner", keys(b"owner/"), keys(b"both/"))
@@ -205,6 +207,7 @@ async def test_totals_of_a_group_count_only_readable_messages(member: Running) -
     assert astuple(await ask(member, "heir", DeadLetterDrop(*group)))[1:] == (1, 0)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("state", ["in-flight", "delayed", "returned", "dead", "replayed"])
 async def test_hidden_messages_are_not_deleted_with_their_group(
     member: Running, state: str
@@ -395,6 +398,7 @@ async def test_the_hold_of_a_hidden_dormant_pattern_is_not_released(member: Runn
     await ask(member, "releaser", ConsumerGroupSet(*group, hold=False))
 
 
+@pytest.mark.medium
 async def test_a_new_pattern_does_not_displace_a_hidden_one_that_holds(member: Running) -> None:
     """In a full group, it would otherwise take the place of the dormant pattern."""
     group = "full", "workers"

@@ -189,6 +189,7 @@ async def crowded(folder: Path, *users: str) -> Any:
             yield auth_server, tokens
 
 
+@pytest.mark.medium
 @pytest.mark.usefixtures("from_afar")
 async def test_few_rejected_connections_linger_to_read_the_error(tmp_path: Path) -> None:
     """Only some rejected connections may linger, because each holds a file descriptor."""

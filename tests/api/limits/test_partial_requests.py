@@ -71,6 +71,7 @@ async def test_unfinished_bodies_are_evicted_with_429(tmp_path: Path) -> None:
         assert partial_requests.dropped == 1
 
 
+@pytest.mark.medium
 async def test_unfinished_websocket_messages_are_evicted_with_1013(tmp_path: Path) -> None:
     """Unfinished frames and unfinished fragmented messages count alike; an evicted connection is
     closed with 1013."""

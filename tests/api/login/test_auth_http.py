@@ -154,6 +154,7 @@ async def test_enabling_authentication_ends_anonymous_streams(
         assert turned.node.status().index <= index + 1
 
 
+@pytest.mark.medium
 async def test_user_and_role_names_reject_control_characters(member: Running) -> None:
     """User and role names have no control characters, so they can't forge a line in a log, a table
     or a terminal."""

@@ -90,6 +90,7 @@ async def test_no_issuer_names_another_ones_users(
             await member.user(issuer, subject, **claims)
 
 
+@pytest.mark.medium
 async def test_issuers_with_one_url_are_distinguished(
     tmp_path: Path, east: Issuer, west: Issuer
 ) -> None:
@@ -102,6 +103,7 @@ async def test_issuers_with_one_url_are_distinguished(
         await member.user(west, "a", iss=east.name)
 
 
+@pytest.mark.medium
 async def test_keys_are_fetched_with_a_rotating_token_and_a_ca(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -136,6 +138,7 @@ async def test_keys_are_fetched_with_a_rotating_token_and_a_ca(
     assert "planted" not in caplog.text
 
 
+@pytest.mark.medium
 def test_the_token_reaches_no_other_server(
     tmp_path: Path, east: Issuer, west: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

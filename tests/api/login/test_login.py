@@ -56,6 +56,7 @@ async def test_a_login_returns_a_token(auth_server: Guarded) -> None:
     ).status == 403
 
 
+@pytest.mark.medium
 @pytest.mark.threat("password-guessing-and-user-enumeration")
 async def test_a_failed_login_hides_whether_the_user_exists(auth_server: Guarded) -> None:
     """An unknown user, one without a password, and a wrong password get the same answer."""
@@ -71,6 +72,7 @@ async def test_a_failed_login_hides_whether_the_user_exists(auth_server: Guarded
     assert answers[0].error["message"] == auth.AUTH_FAILED
 
 
+@pytest.mark.medium
 async def test_a_password_change_invalidates_tokens(auth_server: Guarded) -> None:
     """A password change invalidates its tokens at once, and only the new password works."""
     await auth_server.add_user("changing", KEYS)
@@ -166,6 +168,7 @@ async def test_a_failed_login_keeps_the_connections_user(auth_server: Guarded) -
         assert await socket.call(Range(b"app/w")) is None
 
 
+@pytest.mark.medium
 async def test_reauthentication_keeps_permitted_streams(auth_server: Guarded) -> None:
     """A client that presents another token keeps the streams that the new user may have."""
     async with auth_server.socket("ana") as socket:
@@ -187,6 +190,7 @@ async def test_reauthentication_keeps_permitted_streams(auth_server: Guarded) ->
 # ---------------------------------------------------------------- API keys
 
 
+@pytest.mark.medium
 async def test_an_api_key_works_until_it_is_revoked(auth_server: Guarded) -> None:
     """A key is shown once, works where a token does, is limited to its role, and can be revoked."""
     await auth_server.add_user("robot", KEYS)

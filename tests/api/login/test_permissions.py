@@ -198,6 +198,7 @@ async def test_leases_with_unreadable_keys_are_hidden(member: Running) -> None:
 # ---------------------------------------------------------------- domains
 
 
+@pytest.mark.medium
 async def test_listings_omit_unreadable_records(member: Running) -> None:
     """Listings, also of past revisions, neither show nor count what the caller may not read."""
     await ask(member, ROOT, SessionOpen(60_000, 500, "app"))
@@ -362,6 +363,7 @@ async def test_a_set_of_locks_needs_permission_on_each(member: Running) -> None:
 # ---------------------------------------------------------------- streams
 
 
+@pytest.mark.medium
 async def test_revoking_a_permission_ends_its_streams(member: Running) -> None:
     """A revocation ends every stream that it forbids, with the reason, and only for that user."""
     await ask(member, ROOT, SessionOpen(600_000, 700, "app"))
@@ -569,6 +571,7 @@ class _Spy(Rights):
         return self.may(action, namespace, prefix or "all")
 
 
+@pytest.mark.medium
 async def test_useless_permissions_are_reported(member: Running) -> None:
     """A permission with a namespace or name that no request for its action has is reported as
     useless, but still granted."""

@@ -117,6 +117,7 @@ async def test_users_see_only_what_they_may_read(member: Monitored) -> None:
     assert {each.name for each in await member.events(user="topic")} == {"theirs"}
 
 
+@pytest.mark.medium
 async def test_an_exhausted_allowance_is_visible(member: Monitored) -> None:
     """The finding, the alert's metric and coordctl all count overhead."""
     await member.call(QuotaPut("team", max_bytes=1000))

@@ -158,6 +158,7 @@ async def test_a_repeated_event_is_merged_with_a_count(server: EmbeddedCoordinat
         assert kinds.count("flapping") == 1
 
 
+@pytest.mark.medium
 async def test_monitoring_history_covers_one_hour(server: EmbeddedCoordinator) -> None:
     """Figures are sampled unprompted and kept for an hour; older events are dropped."""
     async with Client(server.url) as client:

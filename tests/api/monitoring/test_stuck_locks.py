@@ -70,6 +70,7 @@ async def test_a_stuck_reader_is_reported(server):
         assert "other callers have failed to acquire it" in found.found
 
 
+@pytest.mark.medium
 async def test_the_finding_lasts_between_attempts_and_then_clears(server):
     """A caller that tries every few minutes causes one finding, which ends after it stops."""
     async with Client(server.url) as client:

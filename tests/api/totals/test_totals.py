@@ -97,6 +97,7 @@ async def test_instances_are_counted_by_status(member: Running) -> None:
     assert await grown(member, before) == {"coordinator_sessions": -1}
 
 
+@pytest.mark.medium
 async def test_holders_and_waiters_are_counted(member: Running) -> None:
     """Lock holders, waiters and finished waits are counted."""
     sessions = [(await do(member, SessionOpen(60_000))).session for _ in range(3)]
@@ -121,6 +122,7 @@ async def test_holders_and_waiters_are_counted(member: Running) -> None:
     assert held not in await grown(member, before)
 
 
+@pytest.mark.medium
 async def test_runs_are_counted_by_outcome(member: Running) -> None:
     """A job's run counts as done, failed, or lost if it had no outcome."""
     session = (await do(member, SessionOpen(60_000))).session
@@ -134,6 +136,7 @@ async def test_runs_are_counted_by_outcome(member: Running) -> None:
     assert await grown(member, before) == {runs % one: 1 for one in ("done", "failed", "lost")}
 
 
+@pytest.mark.medium
 async def test_topics_and_messages_are_counted(member: Running) -> None:
     """A topic counts once it has a message, and every message does."""
     before = await scraped(member)

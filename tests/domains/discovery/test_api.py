@@ -111,6 +111,7 @@ async def test_a_malformed_or_unknown_token_is_rejected(small, token: str):
             assert answer.json()["error"]["details"]["field"] == "member"
 
 
+@pytest.mark.medium
 async def test_an_expired_token_is_gone(small):
     """An expired token is answered with 410 for a day, then with 404."""
     async with small.http() as http:

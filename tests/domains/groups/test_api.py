@@ -54,6 +54,7 @@ async def test_groups_work_over_http(small):
         assert (await http.get("/v1/groups")).json()["groups"] == []
 
 
+@pytest.mark.medium
 async def test_each_member_is_notified_once_per_change(small):
     """At any group size a change is one short item per member; an arrival that does not complete
     the barrier sends none."""
@@ -112,6 +113,7 @@ async def test_notifications_for_a_thousand_joins_grow_linearly(
     assert reads < at_once + 6 * count
 
 
+@pytest.mark.medium
 async def test_the_cost_of_a_change_is_independent_of_group_size():
     """With 1,000 members a change writes as many records as with ten, and one revision."""
     costs = []

@@ -54,6 +54,7 @@ async def test_members_start_together_and_meet_at_barriers(client: Client) -> No
     assert await client.groups.list("training") == []
 
 
+@pytest.mark.medium
 async def test_a_lost_member_aborts_the_barrier(client: Client) -> None:
     """Waiting members get `GenerationChanged`; with a new member all continue in a new
     generation."""
@@ -92,6 +93,7 @@ async def test_a_lost_member_aborts_the_barrier(client: Client) -> None:
             await stack.aclose()
 
 
+@pytest.mark.medium
 async def test_a_removed_member_is_cancelled(client: Client) -> None:
     """The body of a removed member is cancelled, like that of a lost lock."""
 
@@ -140,6 +142,7 @@ async def test_a_reserve_member_replaces_one_that_left(client: Client) -> None:
     await spare.__aexit__(None, None, None)
 
 
+@pytest.mark.medium
 async def test_a_reserve_member_that_stops_waiting_is_removed(client: Client) -> None:
     """A member that no longer waits for a rank does not get one."""
     async with client.groups.join("no spare", size=1):
@@ -169,6 +172,7 @@ async def test_a_group_without_a_size_accepts_joins_and_leaves(client: Client) -
             await client.kv.put("open/shard-1", "mine", guard=guard)
 
 
+@pytest.mark.medium
 async def test_a_barrier_wait_can_be_resumed_after_a_timeout(client: Client) -> None:
     """After a timeout the same call resumes waiting; another name or a second task is rejected."""
     async with AsyncExitStack() as stack:
@@ -185,6 +189,7 @@ async def test_a_barrier_wait_can_be_resumed_after_a_timeout(client: Client) -> 
         await waiting
 
 
+@pytest.mark.medium
 async def test_a_timed_out_barrier_must_be_passed_before_the_next(client: Client) -> None:
     """After a timeout a member must wait at the same barrier first, whether or not the others have
     arrived since."""
@@ -209,6 +214,7 @@ async def test_a_timed_out_barrier_must_be_passed_before_the_next(client: Client
         await asyncio.gather(first.barrier("d"), second.barrier("d"))
 
 
+@pytest.mark.medium
 async def test_a_barrier_survives_a_broken_connection(
     server: CoordinatorProcess, client: Client
 ) -> None:
@@ -239,6 +245,7 @@ async def test_a_barrier_survives_a_broken_connection(
         await first.__aexit__(None, None, None)
 
 
+@pytest.mark.medium
 async def test_a_join_that_times_out_leaves_the_group(client: Client) -> None:
     """A member that stops waiting for the others leaves nothing; invalid sizes are rejected by
     name."""
@@ -254,6 +261,7 @@ async def test_a_join_that_times_out_leaves_the_group(client: Client) -> None:
         client.groups.join("few", size=-1)
 
 
+@pytest.mark.medium
 def test_the_sync_client_supports_groups(server: CoordinatorProcess) -> None:
     """Ordinary threads join, wait at barriers and leave without `await`."""
     ranks: list[int] = []

@@ -52,6 +52,7 @@ async def test_parts_are_divided_among_the_current_members(client: Client) -> No
     assert await client.groups.list("shards") == []
 
 
+@pytest.mark.medium
 async def test_parts_of_a_lost_process_go_to_the_others(server: CoordinatorProcess) -> None:
     """When a process's session ends, its parts go to the others; it then gets a new share."""
     async with Client(server.url) as lost, Client(server.url) as other:
@@ -124,6 +125,7 @@ async def test_closing_a_share_ends_a_waiting_iteration(client: Client, had: int
     assert await client.groups.list("closed") == []
 
 
+@pytest.mark.medium
 async def test_a_cancelled_ticket_for_a_part_is_requested_again(client: Client) -> None:
     """If a third party cancels the wait for a part, the process still gets the part."""
     async with (
@@ -149,6 +151,7 @@ def test_every_client_assigns_parts_the_same_way() -> None:
     assert [*map(sorted, division(2, 3))] == [[0], [1], []]
 
 
+@pytest.mark.medium
 async def test_a_different_number_of_parts_is_rejected(client: Client) -> None:
     """All programs have to divide the work in the same way."""
     async with client.groups.share("odd", 3) as share:
@@ -162,6 +165,7 @@ async def test_a_different_number_of_parts_is_rejected(client: Client) -> None:
             client.groups.share("odd", parts)
 
 
+@pytest.mark.medium
 def test_the_sync_client_supports_shares(server: CoordinatorProcess) -> None:
     """Ordinary threads get their parts without `await`, each with its lock."""
     with sync.Client(server.url) as client, client.groups.share("threads", 3) as share:

@@ -71,6 +71,7 @@ async def test_an_invalid_request_is_rejected_before_the_log(
     assert small.node.revision == revision
 
 
+@pytest.mark.medium
 @pytest.mark.process
 async def test_waiters_are_released_by_the_last_arrival(client: Client) -> None:
     """A wait returns with the last arrival, and at once afterwards; each process counts once."""
@@ -88,6 +89,7 @@ async def test_waiters_are_released_by_the_last_arrival(client: Client) -> None:
     await asyncio.gather(*waiting, latch.wait())
 
 
+@pytest.mark.medium
 @pytest.mark.process
 async def test_a_reset_does_not_hide_the_opening_from_waiters(client: Client) -> None:
     """A waiter is released even if the latch was reset right after it opened."""

@@ -74,6 +74,7 @@ async def test_an_invalid_request_is_rejected_before_the_log(small, body, field)
     assert small.node.machine.index == before
 
 
+@pytest.mark.medium
 async def test_excess_is_charged_and_a_limit_removed_over_http(small):
     """Only a resize allows more units than the named burst; a charge may exceed what is free."""
     async with small.http() as http:

@@ -61,6 +61,7 @@ async def test_a_closing_client_returns_its_unused_units(
         pass
 
 
+@pytest.mark.medium
 async def test_clients_use_every_unit_exactly_once(
     client: Client, server: CoordinatorProcess
 ) -> None:
@@ -219,6 +220,7 @@ async def test_a_refused_try_says_when_to_retry(client: Client) -> None:
     assert refused.value.retry_after == pytest.approx(3 * 3600, abs=60)
 
 
+@pytest.mark.medium
 async def test_a_timeout_says_when_the_debt_is_paid(client: Client) -> None:
     """The time includes excess use by others, but not the request that has just timed out."""
     async with client.limits.rate("indebted", 24, per=DAY, away="share").take(24) as used:
@@ -229,6 +231,7 @@ async def test_a_timeout_says_when_the_debt_is_paid(client: Client) -> None:
     assert refused.value.retry_after == pytest.approx(12 * 3600, abs=60)
 
 
+@pytest.mark.medium
 async def test_a_resized_limit_can_be_removed(client: Client) -> None:
     """Once it is not in use, it is removed, and programs set the rate again."""
     await client.limits.resize("removed", 5, per=DAY)
@@ -297,6 +300,7 @@ def test_the_sync_client_and_coordctl_support_rate_limits(server: CoordinatorPro
         ctl.end()
 
 
+@pytest.mark.medium
 async def test_calls_wait_or_use_a_local_share_during_an_outage(
     client: Client, server: CoordinatorProcess
 ) -> None:

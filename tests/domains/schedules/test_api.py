@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from coordinator_sdk.protocol.schedules import ScheduleRun, ScheduleSet
 
 
@@ -22,6 +24,7 @@ async def test_schedules_work_over_http(small):
         assert (await http.get("/v1/schedules/nightly")).status_code == 404
 
 
+@pytest.mark.medium
 async def test_a_schedule_with_an_unknown_zone_is_still_shown(small):
     """A schedule whose zone only another member knows is shown all the same."""
     small.node.execute(ScheduleSet("default", "odd", "0 3 * * *", "Mars/Olympus"))

@@ -66,6 +66,7 @@ async def test_a_run_goes_to_one_worker(server: CoordinatorProcess):
             await second.kv.put("one", "late", guard=ran[0][3])
 
 
+@pytest.mark.medium
 async def test_an_exception_fails_the_run_and_is_recorded(server: CoordinatorProcess):
     """A function that raises ends its run as failed, with the error, and serves the next one."""
     async with Client(server.url) as client:
@@ -115,6 +116,7 @@ async def test_a_closed_worker_hands_its_run_over(
         assert [*seen, last.state] == states
 
 
+@pytest.mark.medium
 async def test_a_run_passes_over_a_dead_worker(server: CoordinatorProcess):
     """A worker whose session outlives it holds a run up only briefly, and uses no try."""
     async with Client(server.url) as client:
@@ -132,6 +134,7 @@ async def test_a_run_passes_over_a_dead_worker(server: CoordinatorProcess):
         assert (last.state, last.tries) == (DONE, 1)
 
 
+@pytest.mark.medium
 async def test_closing_lets_a_run_finish(server: CoordinatorProcess):
     """A closing client takes no further run, and the one in progress can still write."""
     begun, may_end = asyncio.Event(), asyncio.Event()
@@ -155,6 +158,7 @@ async def test_closing_lets_a_run_finish(server: CoordinatorProcess):
         assert (schedule.runs[0].state, schedule.ready) == (DONE, 0)
 
 
+@pytest.mark.medium
 async def test_a_run_fails_at_its_time_limit(server: CoordinatorProcess):
     """A function that hangs is cancelled, and the worker serves the next run."""
     async with Client(server.url) as client:
@@ -170,6 +174,7 @@ async def test_a_run_fails_at_its_time_limit(server: CoordinatorProcess):
             assert (last.state, "time_limit" in last.text) == (FAILED, True)
 
 
+@pytest.mark.medium
 def test_a_thread_that_overruns_keeps_its_worker_busy(server: CoordinatorProcess):
     """The run has failed, but the worker queues again only when the thread has ended."""
     may_end, calls = threading.Event(), []
@@ -191,6 +196,7 @@ def test_a_thread_that_overruns_keeps_its_worker_busy(server: CoordinatorProcess
         assert calls == [False, True]
 
 
+@pytest.mark.medium
 async def test_a_removed_schedule_cancels_its_run(server: CoordinatorProcess):
     """A function whose schedule is removed is cancelled, and its process defines the schedule
     again."""
@@ -244,6 +250,7 @@ async def test_an_invalid_schedule_is_rejected(server: CoordinatorProcess):
 def lambda_like() -> None: ...
 
 
+@pytest.mark.medium
 def test_an_ordinary_function_runs_in_a_thread(server: CoordinatorProcess):
     """With the sync client an ordinary function runs in a thread, and writes under its guard."""
     with sync.Client(server.url) as client:
@@ -269,6 +276,7 @@ def first_of_none() -> None:
     next(iter(()))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("work", "state", "text"),
     [
@@ -294,6 +302,7 @@ def test_the_client_survives_any_exit_of_a_function(
             assert text in last.text
 
 
+@pytest.mark.medium
 async def test_a_function_that_cancels_itself_has_failed(server: CoordinatorProcess):
     """Its run does not count as lost, and the schedule is still served."""
     async with Client(server.url) as client:
@@ -316,6 +325,7 @@ async def test_ready_fails_without_a_connection():
         await Client().schedules.ready()
 
 
+@pytest.mark.medium
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork")
 def test_a_child_serves_what_was_defined_before_the_fork(server: CoordinatorProcess):
     """Functions of a client that was not connected yet are served by the child that connects it."""
@@ -333,6 +343,7 @@ def test_a_child_serves_what_was_defined_before_the_fork(server: CoordinatorProc
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
 
 
+@pytest.mark.medium
 async def test_an_offer_that_lapses_is_not_reported_as_a_lost_run(
     server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ):
@@ -362,6 +373,7 @@ async def test_an_offer_that_lapses_is_not_reported_as_a_lost_run(
     assert [text for text in caplog.messages if "was lost" in text or "was revoked" in text] == []
 
 
+@pytest.mark.medium
 async def test_a_distant_worker_asks_for_time_to_confirm(
     server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch
 ):

@@ -112,6 +112,7 @@ async def test_an_invalid_request_is_rejected_before_the_log(small, body, field)
     assert small.node.machine.index == before
 
 
+@pytest.mark.medium
 async def test_every_operation_has_its_route(small):
     """Over HTTP permits are acquired, awaited, shown, resized, withdrawn and released."""
     async with small.http() as http:

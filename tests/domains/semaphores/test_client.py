@@ -49,6 +49,7 @@ async def test_permits_are_held_for_the_duration_of_the_body(client: Client) -> 
     assert await client.semaphores.list("g") == []
 
 
+@pytest.mark.medium
 async def test_waiters_are_served_in_order(client: Client) -> None:
     """A large request is served before a small one that came later and would have fitted."""
     order: list[str] = []
@@ -103,6 +104,7 @@ async def test_lost_permits_cancel_the_body(client: Client) -> None:
         await client.semaphores.force_release("lost", holder.ticket, "again")
 
 
+@pytest.mark.medium
 async def test_a_wait_ends_with_its_timeout(client: Client) -> None:
     """A waiter that does not get its permits in time leaves the queue."""
     async with client.locks.semaphore("full", limit=1):
@@ -158,6 +160,7 @@ async def test_a_resized_semaphore_can_be_removed(client: Client) -> None:
         pass
 
 
+@pytest.mark.medium
 def test_the_sync_client_supports_semaphores(server: CoordinatorProcess) -> None:
     """The sync client has the same methods."""
     with sync.Client(server.url) as client:

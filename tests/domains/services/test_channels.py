@@ -46,6 +46,7 @@ async def test_a_channel_fails_over_when_an_instance_dies(
         assert {await greet(b"!") for _ in range(20)} == {b"b!"}
 
 
+@pytest.mark.medium
 async def test_every_kind_of_method_can_be_called(client: Client, greeters: Greeters) -> None:
     """Unary and streaming requests and responses work, even if one instance never existed."""
     greeters.stop("b")
@@ -58,6 +59,7 @@ async def test_every_kind_of_method_can_be_called(client: Client, greeters: Gree
         assert [answer async for answer in each] == [b"a", b"1", b"2"]
 
 
+@pytest.mark.medium
 def test_the_sync_client_has_a_channel_too(threads: sync.Client, greeters: Greeters) -> None:
     """The sync channel supports every kind of call."""
     with threads.services.channel("greeter") as channel:
@@ -113,6 +115,7 @@ def test_a_connection_closes_only_after_grpc_stops_polling(
     assert [closed.get(timeout=30) for _ in range(2)] == [False, False]
 
 
+@pytest.mark.medium
 async def test_a_call_keeps_to_its_timeout(client: Client, threads: sync.Client) -> None:
     """The timeout counts from the start of the call, even if no server accepts the connection."""
     with socket.socket() as silent, ExitStack() as waiting:
@@ -147,6 +150,7 @@ async def test_a_channel_needs_a_service_name(client: Client, threads: sync.Clie
             face.services.channel("")
 
 
+@pytest.mark.medium
 async def test_no_reachable_instance_means_unavailable(
     client: Client, threads: sync.Client, greeters: Greeters
 ) -> None:
@@ -177,6 +181,7 @@ def instance_of(threads: sync.Client, service: str, handle: Any, **fields: Any) 
             server.stop(0).wait()
 
 
+@pytest.mark.medium
 async def test_calls_can_be_limited_to_a_tag_or_version(
     client: Client, threads: sync.Client
 ) -> None:

@@ -78,6 +78,7 @@ async def test_the_error_lists_every_unusable_member() -> None:
     assert f"{web}: the server does not speak HTTP/2" in str(error.value)
 
 
+@pytest.mark.medium
 async def test_a_wrong_url_scheme_is_pointed_out(member: Running) -> None:
     """With https for a member without TLS, or the reverse, the error questions the scheme."""
     async with log_on(f"https://127.0.0.1:{member.port}") as log:
@@ -85,6 +86,7 @@ async def test_a_wrong_url_scheme_is_pointed_out(member: Running) -> None:
             await log.open()
 
 
+@pytest.mark.medium
 async def test_a_silent_member_is_abandoned_for_another(member: Running) -> None:
     """An unanswered call is in doubt; the next goes to another member, where the same batch counts
     once."""
@@ -108,6 +110,7 @@ async def test_a_silent_member_is_abandoned_for_another(member: Running) -> None
         await proxy.close()
 
 
+@pytest.mark.medium
 async def test_a_slow_etcd_gets_longer_timeouts() -> None:
     """An etcd that is always slower than expected gets more time, and its calls succeed."""
     async with scripted() as etcd, log_on(etcd.url, timeout_s=0.2) as log:

@@ -94,6 +94,7 @@ class Observer(asyncio.Event):
         return waits
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("caller", "expected"), COMMITS)
 def test_a_change_waits_for_one_round_of_replication(caller: int, expected: Waits):
     """The leader syncs while it replicates, and a follower adds only its own round trip."""
@@ -114,6 +115,7 @@ def test_a_change_waits_for_one_round_of_replication(caller: int, expected: Wait
     trace(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("caller", "watcher", "expected"), NOTIFICATIONS)
 def test_a_watcher_waits_for_no_timer(caller: int, watcher: int, expected: Waits):
     """A put, a registration and a message reach a watcher as soon as its member can know."""
@@ -135,6 +137,7 @@ def test_a_watcher_waits_for_no_timer(caller: int, watcher: int, expected: Waits
     trace(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("holder", "waiter", "expected"), NOTIFICATIONS)
 def test_a_hand_over_waits_for_no_timer(holder: int, waiter: int, expected: Waits):
     """The next waiter has the lock as soon as its member can know of the release."""
@@ -155,6 +158,7 @@ def test_a_hand_over_waits_for_no_timer(holder: int, waiter: int, expected: Wait
     trace(scene)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("reader", [LEADER, FOLLOWER])
 def test_a_read_waits_for_one_round_trip(reader: int):
     """A linearizable read waits neither for a tick nor for a commit that is held back."""

@@ -107,6 +107,7 @@ async def test_another_replica_goes_on_duty_when_one_stops(tmp_path: Path):
         await until(lambda: [member.name for member in staying.members()] == ["a"], interval=0.001)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "change",
     [
@@ -124,6 +125,7 @@ async def test_membership_changes_are_refused(tmp_path: Path, change: object):
             await node.execute(change)
 
 
+@pytest.mark.medium
 async def test_moving_the_leader_is_refused(tmp_path: Path):
     """Moving the leader is refused, and the message says why."""
     async with replica(tmp_path / "a", MemoryLog(MemorySystem())) as node:
@@ -133,6 +135,7 @@ async def test_moving_the_leader_is_refused(tmp_path: Path):
         assert "every replica" in answers[0].message
 
 
+@pytest.mark.medium
 async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
     tmp_path: Path, monkeypatch
 ):
@@ -157,6 +160,7 @@ async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
         await put(node, b"key", b"3")
 
 
+@pytest.mark.medium
 async def test_a_rolled_back_log_stops_the_replica(tmp_path: Path):
     """A replica never continues after entries that the log has lost; it reports what to do."""
     system = MemorySystem()

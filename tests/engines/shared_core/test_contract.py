@@ -33,6 +33,7 @@ REMOVED = 50
 # ---------------------------------------------------------------- opening and closing
 
 
+@pytest.mark.medium
 async def test_all_replicas_get_the_same_cluster_id(system: MakeLog) -> None:
     """All replicas get the same id, even if they open the log concurrently; no other cluster gets
     it."""
@@ -137,6 +138,7 @@ async def test_a_writer_ahead_of_the_log_is_refused(join: Join) -> None:
 # ---------------------------------------------------------------- reading
 
 
+@pytest.mark.medium
 async def test_the_end_position_is_never_stale(join: Join) -> None:
     """The end that one replica reads covers every append acknowledged to another."""
     log, other = await join(), await join()

@@ -38,6 +38,7 @@ async def test_both_sides_exchange_a_hello(machine: Machine) -> None:
         assert here.greeted.count(dialled) == 2  # as the caller, and as the one who answers
 
 
+@pytest.mark.medium
 async def test_another_cluster_is_refused(machine: Machine) -> None:
     """Members of different clusters do not link; each end reports the reason once."""
     one, two = await machine.member(1), await machine.member(2)
@@ -153,6 +154,7 @@ async def test_log_lines_about_foreign_clients_are_rate_limited(
     assert len([r for r in caplog.records if r.name == "coordinator.transport"]) == 1
 
 
+@pytest.mark.medium
 async def test_an_incomplete_hello_times_out(machine: Machine) -> None:
     """A connection without a complete hello times out, also if it is half-closed."""
     one = await machine.member(1, limits=replace(QUICK, handshake_s=0.05))
@@ -166,6 +168,7 @@ async def test_an_incomplete_hello_times_out(machine: Machine) -> None:
         assert await reader.read() in (b"", PREAMBLE)
 
 
+@pytest.mark.medium
 async def test_pending_handshakes_are_bounded(machine: Machine) -> None:
     """Above the limit of connections without a hello new ones are closed at once."""
     limits = replace(QUICK, handshake_s=600, handshakes_max=3)
@@ -180,6 +183,7 @@ async def test_pending_handshakes_are_bounded(machine: Machine) -> None:
     assert (await greet(machine, one, HELLO)).member == 1
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "frame",
     [
@@ -202,6 +206,7 @@ async def test_a_link_ends_at_the_first_wrong_frame(machine: Machine, frame: byt
     assert one.frames == [b"good"]
 
 
+@pytest.mark.medium
 async def test_a_foreign_listener_counts_as_unreachable(machine: Machine) -> None:
     """A listener that speaks another protocol, stays silent or hangs up counts as unreachable."""
     hung: list[asyncio.StreamWriter] = []

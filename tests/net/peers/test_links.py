@@ -50,6 +50,7 @@ async def test_the_largest_request_fits_into_a_frame() -> None:
     assert TransportLimits().frame_bytes_max >= 1.5 * RANGES["max_request_bytes"][1]
 
 
+@pytest.mark.medium
 async def test_a_blackholed_address_falls_back_to_the_next(
     machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -76,6 +77,7 @@ async def test_frames_are_dropped_while_a_link_is_down(machine: Machine) -> None
     assert two.frames == [b"linked"]
 
 
+@pytest.mark.medium
 async def test_a_links_send_buffer_is_bounded(machine: Machine) -> None:
     """Above its limit a link drops frames, reports that once, and recovers when it has drained."""
     limits = replace(QUICK, unsent_bytes_max=1 << 20, silent_pings_max=10_000)
@@ -144,6 +146,7 @@ async def test_a_restarted_member_is_linked_again(machine: Machine) -> None:
     assert one.count("linked", 2) == 2
 
 
+@pytest.mark.medium
 async def test_the_next_url_is_tried(machine: Machine) -> None:
     """A member is reached at any of its URLs, even if the first is dead or invalid."""
     one, two = await machine.member(1), await machine.member(2)
@@ -153,6 +156,7 @@ async def test_the_next_url_is_tried(machine: Machine) -> None:
     await one.until_event("linked", 2)
 
 
+@pytest.mark.medium
 async def test_a_removed_peer_is_disconnected(machine: Machine) -> None:
     """No frames pass to or from a removed peer; those sent to it before still arrive."""
     one, two = await machine.pair()
@@ -169,6 +173,7 @@ async def test_a_removed_peer_is_disconnected(machine: Machine) -> None:
     await one.until_linked(two)
 
 
+@pytest.mark.medium
 async def test_a_changed_url_is_dialled(machine: Machine) -> None:
     """An unreachable member is dialled at once at a newly added URL."""
     one, two = await machine.member(1), await machine.member(2)
@@ -177,6 +182,7 @@ async def test_a_changed_url_is_dialled(machine: Machine) -> None:
     await one.until_event("linked", 2)
 
 
+@pytest.mark.medium
 async def test_a_refused_redial_reports_process_died(machine: Machine) -> None:
     """When a link ends and the member's address refuses, process_died is reported once."""
     one, two = await machine.pair()
@@ -229,6 +235,7 @@ async def test_a_cut_connection_does_not_report_process_died(machine: Machine) -
     assert [e for e in one.events + two.events if e[0] == "process_died"] == []
 
 
+@pytest.mark.medium
 async def test_an_unreachable_address_does_not_report_process_died(machine: Machine) -> None:
     """A redial that meets silence at one URL and a refusal at another is no evidence of death."""
     limits = replace(QUICK, handshake_s=0.1)
@@ -269,6 +276,7 @@ async def test_a_newer_link_replaces_the_older(machine: Machine) -> None:
     assert ("process_died", 2) not in one.events
 
 
+@pytest.mark.medium
 async def test_a_silent_peer_is_noticed(machine: Machine) -> None:
     """A link that receives no replies is dropped although its connection is open."""
     one, two = await machine.member(1), await machine.member(2)

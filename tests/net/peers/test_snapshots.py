@@ -86,6 +86,7 @@ async def test_a_snapshot_arrives_whole(machine: Machine, count: int) -> None:
     assert two.sinks[1].chunks == [b"once more"]
 
 
+@pytest.mark.medium
 async def test_a_slow_sink_slows_the_source(machine: Machine) -> None:
     """The source is read only as far as the in-flight limits on chunks and bytes allow."""
     one, two = await machine.pair()
@@ -156,6 +157,7 @@ async def test_an_interrupted_stream_resumes(machine: Machine, seed: int) -> Non
     assert proxy.accepted > 5
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_written", [False, True])
 async def test_no_chunk_is_written_twice(machine: Machine, is_written: bool) -> None:
     """Chunks received before a cut, written or not, are neither resent nor waited for."""
@@ -198,6 +200,7 @@ async def test_the_answer_survives_a_cut(machine: Machine) -> None:
     assert [sink.chunks for sink in two.sinks] == [[b"a", b"b"]]
 
 
+@pytest.mark.medium
 async def test_a_stalled_stream_resumes_on_a_new_connection(machine: Machine) -> None:
     """A stream whose connection stays open but carries nothing resumes on another one."""
     one, two, proxy = await proxied(machine)
@@ -211,6 +214,7 @@ async def test_a_stalled_stream_resumes_on_a_new_connection(machine: Machine) ->
     assert two.sinks[0].chunks == source.chunks
 
 
+@pytest.mark.medium
 async def test_a_broken_stream_times_out_at_both_ends(machine: Machine) -> None:
     """Both ends of a broken stream time out: the sink is aborted and the sender gets an error."""
     limits = replace(QUICK, resume_s=0.1, handshake_s=0.1)
@@ -227,6 +231,7 @@ async def test_a_broken_stream_times_out_at_both_ends(machine: Machine) -> None:
         await sending
 
 
+@pytest.mark.medium
 async def test_a_restarted_receiver_rejects_a_resumed_stream(machine: Machine) -> None:
     """A receiver that restarted midway rejects a stream whose beginning it lacks."""
     one, two = await machine.pair()
@@ -271,6 +276,7 @@ async def test_the_sinks_error_reaches_the_sender(
     assert two.sinks[-1].end == "finished"
 
 
+@pytest.mark.medium
 async def test_a_failing_source_aborts_the_sink(machine: Machine) -> None:
     """An error of the source is raised to the sender, and the receiver's sink is aborted."""
     one, two = await machine.pair()

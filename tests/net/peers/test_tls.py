@@ -54,6 +54,7 @@ async def test_the_peer_protocol_works_over_tls(machine: Machine, tmp_path: Path
     await one.until_event("process_died", 2)
 
 
+@pytest.mark.medium
 @pytest.mark.threat("member-impersonation")
 async def test_a_peer_without_a_trusted_certificate_is_rejected(
     machine: Machine, tmp_path: Path
@@ -81,6 +82,7 @@ async def test_a_peer_without_a_trusted_certificate_is_rejected(
     assert one.events == []
 
 
+@pytest.mark.medium
 async def test_peers_reject_a_client_certificate(machine: Machine, tmp_path: Path) -> None:
     """Both the dialled and the dialling side reject a client certificate, even one of the members'
     own authority."""
@@ -97,6 +99,7 @@ async def test_peers_reject_a_client_certificate(machine: Machine, tmp_path: Pat
     assert one.events == []
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("reason", ["IP address mismatch", "is not the allowed"])
 async def test_a_wrong_certificate_is_reported_as_such(
     machine: Machine, tmp_path: Path, caplog: pytest.LogCaptureFixture, reason: str
@@ -114,6 +117,7 @@ async def test_a_wrong_certificate_is_reported_as_such(
     assert "too long" not in caplog.text
 
 
+@pytest.mark.medium
 async def test_revocation_closes_the_links_in_both_directions(
     machine: Machine, tmp_path: Path
 ) -> None:

@@ -57,6 +57,7 @@ def test_the_server_host_name_is_verified(tmp_path: Path) -> None:
         agree(server_context(port), client_context(port), host="db2.test")
 
 
+@pytest.mark.medium
 def test_a_server_only_certificate_is_rejected_for_a_client(tmp_path: Path) -> None:
     """The client port rejects a certificate that is only for servers."""
     authority = Authority(tmp_path)
@@ -128,6 +129,7 @@ def test_unknown_suites_are_refused_with_the_list() -> None:
     assert "has no TLS 1.2 suite" in found
 
 
+@pytest.mark.medium
 def test_alpn_prefers_http1_when_both_are_offered(tmp_path: Path) -> None:
     """A client that offers both protocols gets HTTP/1.1; gRPC offers only HTTP/2 and gets it."""
     authority = Authority(tmp_path)

@@ -170,6 +170,7 @@ def problem(port: TlsPort, other: TlsPort) -> str:
     return ours.rejection_reason(server)
 
 
+@pytest.mark.medium
 def test_the_peer_port_rejects_a_client_certificate(tmp_path: Path) -> None:
     """The peer port rejects a client-only certificate, even one of our own authority."""
     authority = Authority(tmp_path)
@@ -214,6 +215,7 @@ def test_only_allowed_names_are_accepted(
     assert (found == "") is is_let_in
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("name", ["client", "peer"])
 def test_a_revoked_certificate_is_rejected(tmp_path: Path, name: str) -> None:
     """A revoked certificate is rejected on either port; one that is not listed is accepted."""
@@ -225,6 +227,7 @@ def test_a_revoked_certificate_is_rejected(tmp_path: Path, name: str) -> None:
     assert problem(port, authority.port("peer", good)) == ""
 
 
+@pytest.mark.medium
 def test_revocation_applies_only_to_its_own_authority(tmp_path: Path) -> None:
     """A revocation does not affect another authority's certificate with the same serial number."""
     ours, theirs = Authority(tmp_path / "a", "a"), Authority(tmp_path / "b", "b")
@@ -247,6 +250,7 @@ def touch(*paths: str) -> None:
         os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns + 1_000_000))
 
 
+@pytest.mark.medium
 def test_changed_files_are_reloaded(tmp_path: Path) -> None:
     """New certificates and a new authority are presented and trusted from the next connection
     on."""
@@ -301,6 +305,7 @@ def test_a_broken_file_changes_nothing(tmp_path: Path, caplog: pytest.LogCapture
     assert (ours.reloads, ours.failures) == (1, 2)
 
 
+@pytest.mark.medium
 def test_a_changed_revocation_list_is_reloaded(tmp_path: Path) -> None:
     """A certificate that is revoked while the member runs is refused from then on."""
     authority = Authority(tmp_path)

@@ -77,6 +77,7 @@ def test_one_command_creates_authorities_and_certificates(
     assert "PRIVATE" not in output
 
 
+@pytest.mark.medium
 @pytest.mark.threat("member-impersonation")
 def test_a_client_is_never_a_member(tmp_path: Path) -> None:
     """Client and server certificates are not signed by the members' authority."""
@@ -94,6 +95,7 @@ def test_a_client_is_never_a_member(tmp_path: Path) -> None:
         assert "not a member's" in rejection_reason(peer, read_material(peer), shown)
 
 
+@pytest.mark.medium
 def test_nothing_is_overwritten(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Existing files are kept unless --force is passed."""
     folder = str(tmp_path)
@@ -120,6 +122,7 @@ def test_writing_through_a_symlink_keeps_the_link(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.medium
 def test_further_clients_get_certificates(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -137,6 +140,7 @@ def test_further_clients_get_certificates(
         assert found.subject.rfc4514_string() == f"CN={name}"
 
 
+@pytest.mark.medium
 def test_renewal_replaces_keys_and_keeps_names(tmp_path: Path) -> None:
     """Renewed certificates have new keys and the same names, and are trusted as before."""
     folder = CertificateFolder(tmp_path)
@@ -151,6 +155,7 @@ def test_renewal_replaces_keys_and_keeps_names(tmp_path: Path) -> None:
     } - {"peer-ca.pem"}
 
 
+@pytest.mark.medium
 def test_renewal_adds_a_machine_under_the_same_authorities(tmp_path: Path) -> None:
     """The members' certificates gain the host for good; those of clients do not."""
     CertificateFolder(tmp_path).create(CertificateRequest(hosts=["10.0.0.1"]))
@@ -163,6 +168,7 @@ def test_renewal_adds_a_machine_under_the_same_authorities(tmp_path: Path) -> No
     assert hosts_of(x509.load_pem_x509_certificate((tmp_path / "client.pem").read_bytes())) == []
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("verb", "ignored"),
     [
@@ -185,6 +191,7 @@ def test_an_unused_flag_gets_a_warning(
     assert re.findall(r"--([\w-]+) is ignored", capsys.readouterr().err) == ignored.split()
 
 
+@pytest.mark.medium
 def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
     """During a rotation, certificates of old and new authorities are trusted; the old authorities
     are removed once none of their certificates is left."""

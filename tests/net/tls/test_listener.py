@@ -117,6 +117,7 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, text:
     assert await reader.readexactly(len(text)) == text
 
 
+@pytest.mark.medium
 def test_clients_with_a_certificate_are_served(run: Run, tmp_path: Path) -> None:
     """Many clients with a certificate are served at once, and all their data arrives."""
 
@@ -162,6 +163,7 @@ def test_a_rejected_certificate_gets_the_reason(run: Run, tmp_path: Path) -> Non
     run(scene())
 
 
+@pytest.mark.medium
 def test_failed_handshakes_never_reach_the_application(run: Run, tmp_path: Path) -> None:
     """A missing certificate or garbage instead of TLS creates no connection, and affects no
     other."""
@@ -188,6 +190,7 @@ def test_failed_handshakes_never_reach_the_application(run: Run, tmp_path: Path)
     run(scene())
 
 
+@pytest.mark.medium
 def test_a_certificate_reload_keeps_open_connections(run: Run, tmp_path: Path) -> None:
     """After a reload the next connection gets the new certificate, and open ones continue."""
 
@@ -279,6 +282,7 @@ def test_a_burst_of_handshakes_is_spread_over_turns_of_the_loop(tmp_path: Path, 
     run(scene())
 
 
+@pytest.mark.medium
 def test_a_client_that_has_left_costs_no_handshake(tmp_path: Path, run) -> None:
     """Its first message is still there to be read, but OpenSSL never sees it."""
 

@@ -44,6 +44,7 @@ def test_revocation_covers_earlier_certificates_and_survives_renewal() -> None:
         assert list(Path().glob("alice*")) == []
 
 
+@pytest.mark.medium
 def test_revocations_add_up_and_a_client_can_get_a_new_certificate() -> None:
     issued = current("alice"), current("bob")
     certs("revoke", "alice")
@@ -58,6 +59,7 @@ def test_an_unknown_name_changes_nothing() -> None:
     assert not is_revoked(current("alice"))
 
 
+@pytest.mark.medium
 def test_revocation_fails_while_an_old_authority_vouches_for_the_client(capsys) -> None:
     certs("new-ca")
     certs("renew")
@@ -70,6 +72,7 @@ def test_revocation_fails_while_an_old_authority_vouches_for_the_client(capsys) 
     certs("revoke", "alice")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("words", [["renew"], ["revoke", "bob"]])
 def test_a_folder_of_an_earlier_release_gets_a_list(words: list[str]) -> None:
     Path("revoked.crl").unlink()

@@ -64,6 +64,7 @@ def test_generated_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
         assert mode == (0o700 if one.is_dir() else 0o600)
 
 
+@pytest.mark.medium
 def test_a_generated_certificate_is_reused(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -82,6 +82,7 @@ def test_earlier_releases_exchange_descriptions_with_this_one() -> None:
     assert decode_description(msgspec.msgpack.encode(former)).members[-1] == VOTER_OF_OLD_RELEASE
 
 
+@pytest.mark.medium
 async def test_a_member_with_unapplied_entries_vouches_for_nobody(tmp_path: Path) -> None:
     """Without a leader, a member whose log is ahead of its state cannot tell who has never run."""
     member = await closed(await booted(config(tmp_path)))
@@ -96,6 +97,7 @@ async def test_a_member_with_unapplied_entries_vouches_for_nobody(tmp_path: Path
     assert reported() == {None}
 
 
+@pytest.mark.medium
 async def test_a_lost_database_never_creates_a_cluster(tmp_path: Path) -> None:
     """A member that is not an initial one and has lost its database is refused."""
     await closed(await booted(config(tmp_path)))

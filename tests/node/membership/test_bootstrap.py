@@ -99,6 +99,7 @@ async def test_a_member_without_its_database_is_refused(tmp_path: Path):
         await booted(lone_config(tmp_path))
 
 
+@pytest.mark.medium
 async def test_another_members_directory_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -157,6 +158,7 @@ def test_contradicting_flags_are_refused(tmp_path: Path, changes: dict[str, Any]
     assert text in str(refused.value)
 
 
+@pytest.mark.medium
 async def test_refused_flags_leave_nothing_behind(tmp_path: Path):
     """After a start was refused for its flags, the next start bootstraps the cluster."""
     with pytest.raises(ConfigError):
@@ -196,6 +198,7 @@ def joining(path: Path) -> Config:
     return config(path, "c", initial_cluster_state="existing")
 
 
+@pytest.mark.medium
 async def test_a_joining_member_gets_its_ids_from_a_peer(tmp_path: Path):
     """A joining member gets its ids from any other member, and starts empty."""
     inquire, asked = answering(MEMBERS)
@@ -231,6 +234,7 @@ async def test_a_joining_member_resumes_joining_after_a_restart(tmp_path: Path):
         await booted(joining(tmp_path), other)
 
 
+@pytest.mark.medium
 async def test_the_members_may_change_before_a_joining_member_restarts(tmp_path: Path):
     """A member that stopped before it received a snapshot finds the current members, even if they
     have changed."""
@@ -305,6 +309,7 @@ async def test_joining_requires_another_member():
         await join(alone, "c", inquire)
 
 
+@pytest.mark.medium
 async def test_a_member_describes_its_cluster(tmp_path: Path):
     """A member's answer to an inquiry holds what a joining member needs."""
     member = await closed(await booted(config(tmp_path)))

@@ -86,6 +86,7 @@ async def test_three_members_find_each_other_by_token(client: Client):
         await start_member(discovery, 4)
 
 
+@pytest.mark.medium
 async def test_a_restarted_member_keeps_its_registration(client: Client):
     """A member restarted before the others have registered is still the same member."""
     token = await client.discovery.new(2)
@@ -121,6 +122,7 @@ async def test_an_unknown_or_malformed_token_fails_the_start(keeper: Coordinator
         await start_member(DiscoveryToken((keeper.url,), TOKEN, "else/where"), 1)
 
 
+@pytest.mark.medium
 async def test_both_forms_of_discovery_flags_give_the_same_cluster(
     client: Client, keeper: CoordinatorProcess
 ):
@@ -173,6 +175,7 @@ COMPLETE = json.dumps(
 )
 
 
+@pytest.mark.medium
 async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptureFixture):
     """Servers that are down, broken, busy or not coordinators are retried; each reason is reported
     once."""
@@ -344,6 +347,7 @@ async def test_credentials_reach_neither_a_plain_network_nor_the_log(
     assert "secret" not in f"{heads} {caplog.text}"
 
 
+@pytest.mark.medium
 async def test_a_new_member_warns_that_it_ignores_etcds_member_list(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ):

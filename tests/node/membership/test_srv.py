@@ -152,6 +152,7 @@ async def test_forged_datagrams_are_ignored():
         assert await Resolver([server.address]).srv(PLAIN) == tuple(LOOPBACK)
 
 
+@pytest.mark.medium
 async def test_one_answering_server_is_enough():
     """A name server that is silent or returns a failure is skipped for the next one."""
     async with name_server({}) as broken, name_server({PLAIN: LOOPBACK}) as good:

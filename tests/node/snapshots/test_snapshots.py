@@ -135,6 +135,7 @@ async def test_failure_is_reported(source: Target, error: Exception):
     assert (sender.sending_to, source.persistence._pins) == ([], {})
 
 
+@pytest.mark.medium
 async def test_a_second_snapshot_replaces_the_first(source: Target):
     """A second snapshot to a member replaces the first, which is never reported on."""
     network, done = Network(), asyncio.get_running_loop().create_future()
@@ -231,6 +232,7 @@ async def test_kept_log_is_released(source: Target, monkeypatch: pytest.MonkeyPa
         assert source.persistence._pins == {}
 
 
+@pytest.mark.medium
 async def test_stopping_releases_the_database(source: Target):
     """Stopping ends the snapshots in flight, so that the database can be closed."""
     network = Network()
@@ -263,6 +265,7 @@ class Pipe:
             raise
 
 
+@pytest.mark.medium
 async def test_receiver_ends_up_with_the_senders_state(source: Target, tmp_path: Path):
     """The receiving member has the state that was sent, whichever disks the two have."""
     target = Target(tmp_path / "target", MemoryEnvironment())

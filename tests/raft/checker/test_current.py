@@ -49,6 +49,7 @@ def test_the_core_passes_the_small_searches(cores: str) -> None:
     assert main(["--cores", cores, "--exhaustive", "small"]) == 0
 
 
+@pytest.mark.medium
 def test_a_seed_always_gives_the_same_run() -> None:
     first, second = (RandomRun(3, CORES["mixed"]) for _ in range(2))
     assert first.run() == second.run()

@@ -177,6 +177,7 @@ def test_an_interrupted_call_acquires_nothing(
     assert at > 10
 
 
+@pytest.mark.medium
 def test_an_interrupted_release_completes_or_can_be_repeated(
     server: FakeServer, client: sync.Client
 ) -> None:
@@ -218,6 +219,7 @@ def test_an_interrupted_iteration_loses_no_message(server: FakeServer, client: s
     assert got == [str(index).encode() for index in range(len(got))]
 
 
+@pytest.mark.medium
 def test_an_interrupted_exit_is_cleaned_up_in_the_background(
     server: FakeServer, client: sync.Client
 ) -> None:
@@ -249,6 +251,7 @@ def test_inspecting_a_context_manager_does_not_exit_it(
     check_nothing_is_left(server, client)
 
 
+@pytest.mark.medium
 def test_an_idle_client_runs_no_sweeper(client: sync.Client) -> None:
     """A client with nothing to clean up runs no sweeper."""
     inside: Any = client

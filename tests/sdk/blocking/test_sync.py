@@ -231,6 +231,7 @@ def test_closing_fails_the_calls_of_waiting_threads(server: FakeServer) -> None:
     assert [isinstance(error, CoordinatorError) for error in raised] == [True] * 3
 
 
+@pytest.mark.medium
 def test_a_failed_connect_leaves_no_thread(unused_tcp_port: int) -> None:
     """With the server down the error names the URL, and no thread is left."""
     before = threading.active_count()
@@ -240,6 +241,7 @@ def test_a_failed_connect_leaves_no_thread(unused_tcp_port: int) -> None:
     assert threading.active_count() == before
 
 
+@pytest.mark.medium
 def test_the_first_call_connects(unused_tcp_port: int) -> None:
     """The first call after the server has started connects the client; earlier calls report the URL
     that does not answer."""

@@ -25,6 +25,7 @@ SEARCHED_SEEDS = 500
 Mutation = Callable[[pytest.MonkeyPatch], None]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(4))
 def test_applications_observe_what_is_promised(seed: int) -> None:
     assert run_seed(seed)["leave"]

@@ -128,6 +128,7 @@ async def test_a_request_that_cannot_be_encoded_fails_alone(client: Client, topi
     assert "kv.txn" in str(results[3])
 
 
+@pytest.mark.medium
 async def test_large_frames_arrive_whole(client: Client) -> None:
     """Answers of many megabytes arrive whole, however the network splits them."""
     value = random.Random(1).randbytes(1_000_000)
@@ -149,6 +150,7 @@ async def test_calls_survive_a_broken_connection(server: FakeServer, client: Cli
     assert len(server.members) == 2
 
 
+@pytest.mark.medium
 async def test_a_client_reconnects_in_time_for_its_sessions(server: FakeServer) -> None:
     """A client whose backoff would last for hours reconnects before its lock is lost."""
     policy = RetryPolicy(base=10_000.0, cap=10_000.0, jitter=False)
@@ -239,6 +241,7 @@ async def test_a_silent_server_is_skipped(server: FakeServer) -> None:
             assert client.endpoint == server.url
 
 
+@pytest.mark.medium
 async def test_a_client_leaves_a_member_cut_off_from_the_cluster(
     server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -255,6 +258,7 @@ async def test_a_client_leaves_a_member_cut_off_from_the_cluster(
             assert (record.mod_revision, record.version) == (result.revision, 1)
 
 
+@pytest.mark.medium
 async def test_an_unreachable_server_is_named_in_the_error(unused_tcp_port: int) -> None:
     """With the server down the error names its URL and how to start one."""
     url = f"http://127.0.0.1:{unused_tcp_port}"
@@ -279,6 +283,7 @@ async def test_a_client_can_start_without_the_cluster(unused_tcp_port: int) -> N
             assert (await writing).revision == 2
 
 
+@pytest.mark.medium
 async def test_another_program_on_the_port_is_reported() -> None:
     """If another program listens on the port, the error says what it answered."""
 
@@ -304,6 +309,7 @@ def test_only_the_default_endpoint_gets_the_environment_hint() -> None:
     assert "COORDINATOR_ENDPOINTS" not in str(connect_error(["http://127.0.0.1:2389"], {}))
 
 
+@pytest.mark.medium
 async def test_a_call_gives_up_after_its_deadline(server: FakeServer) -> None:
     """A call without an answer ends after the timeout; a change may have been applied."""
     async with Client(server.url, timeout=0.2) as client:
@@ -490,6 +496,7 @@ async def test_closing_works_in_every_state(server: FakeServer, state: str) -> N
     assert leftovers() == []
 
 
+@pytest.mark.medium
 async def test_a_failed_connect_leaves_nothing(unused_tcp_port: int) -> None:
     """A client that could not connect leaves neither task nor thread."""
     for _ in range(3):
@@ -520,6 +527,7 @@ async def test_a_cancelled_connect_leaves_nothing(server: FakeServer) -> None:
     assert leftovers() == []
 
 
+@pytest.mark.medium
 def test_tls_files_are_read(tmp_path: Any) -> None:
     """TLS contexts trust what they are given, and insist on TLS 1.2 or newer."""
     context = TLS().context()
@@ -530,6 +538,7 @@ def test_tls_files_are_read(tmp_path: Any) -> None:
     assert TLS(verify=False).context().verify_mode == ssl.CERT_NONE
 
 
+@pytest.mark.medium
 async def test_https_endpoints_speak_tls(tmp_path: Path) -> None:
     """An https endpoint is reached over TLS, and only if its certificate is trusted."""
     authority = Authority(tmp_path)
@@ -544,6 +553,7 @@ async def test_https_endpoints_speak_tls(tmp_path: Path) -> None:
             await Client(url, connect_timeout=50, retry=FAST).connect()
 
 
+@pytest.mark.medium
 async def test_an_unclosed_client_warns(server: FakeServer) -> None:
     """Only a client that is dropped without being closed gives a ResourceWarning."""
     client = await Client(server.url).connect()

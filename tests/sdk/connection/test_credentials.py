@@ -168,6 +168,7 @@ async def test_a_failed_token_renewal_is_retried(guarded: FakeServer) -> None:
     assert len(guarded.members) == 1
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_calls_wait_while_logins_are_throttled(guarded: FakeServer) -> None:
     """Calls that wait for authentication keep waiting while there are too many logins."""
@@ -215,6 +216,7 @@ async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
     assert "Login" not in gate.proofs
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
     """A token function may fail for a while; its error message is never repeated."""
@@ -236,6 +238,7 @@ async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
         await Client(guarded.url, auth=Token(nothing), retry=FAST).connect()
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_a_stream_outlasts_failed_requests_for_the_next_token(guarded: FakeServer) -> None:
     """The client returns with an expired token while the issuer is down."""
@@ -257,6 +260,7 @@ async def test_a_stream_outlasts_failed_requests_for_the_next_token(guarded: Fak
         assert not failures
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
     """A key is sent on every connection and needs no renewal."""
@@ -346,6 +350,7 @@ def test_secrets_are_not_pickled(credential: Any) -> None:
     assert pickle.loads(pickle.dumps(TLS("ca.pem"))) == TLS("ca.pem")
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_secrets_are_not_logged(
     guarded: FakeServer, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]

@@ -202,6 +202,7 @@ async def test_the_sync_client_delivers_events(
     assert recorder.kinds == ["connected"]
 
 
+@pytest.mark.medium
 def test_warnings_show_without_logging_setup() -> None:
     """A program that has not set up logging shows the warnings, and only these."""
     program = (

@@ -155,6 +155,7 @@ def test_open_attempts_are_limited_while_a_session_is_at_stake(given: int, attem
     play(scene)
 
 
+@pytest.mark.medium
 def test_a_registration_moves_to_a_new_cluster_although_old_endpoints_stay_dead() -> None:
     """It waits for the old cluster first, and the client's other calls are refused."""
 
@@ -175,6 +176,7 @@ def test_a_registration_moves_to_a_new_cluster_although_old_endpoints_stay_dead(
     play(scene)
 
 
+@pytest.mark.medium
 def test_a_learned_endpoint_of_another_cluster_proves_nothing() -> None:
     async def scene(members: list[Member]) -> None:
         stranger = Cluster(78)

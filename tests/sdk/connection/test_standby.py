@@ -48,6 +48,7 @@ def test_a_short_lived_program_opens_one_connection():
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 @pytest.mark.parametrize("failure", ["kill", "freeze"])
 def test_failover_needs_no_handshake(failure: str):
@@ -117,6 +118,7 @@ def test_the_option_chooses_the_endpoints_in_use(spread: str, given: int, used: 
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 def test_the_clients_of_one_member_fail_over_to_all_others():
     async def scene(members: list[Member]) -> None:
@@ -131,6 +133,7 @@ def test_the_clients_of_one_member_fail_over_to_all_others():
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 def test_a_client_that_always_has_a_call_in_flight_moves_without_resending_one():
     async def scene(members: list[Member]) -> None:
@@ -149,6 +152,7 @@ def test_a_client_that_always_has_a_call_in_flight_moves_without_resending_one()
     play(scene)
 
 
+@pytest.mark.medium
 @virtual
 def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pytest.MonkeyPatch):
     """Handshakes that a frozen member never answers do not keep clients from the other members."""

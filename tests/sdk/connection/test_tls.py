@@ -64,6 +64,7 @@ async def test_an_expired_certificate_is_named(authority: Authority) -> None:
         assert explanation.endswith("presents a certificate that has expired")
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_an_untrusted_endpoint_is_reported_once(
     authority: Authority, caplog: pytest.LogCaptureFixture
@@ -84,6 +85,7 @@ async def test_an_untrusted_endpoint_is_reported_once(
     assert warnings == [f"{urls[0]} presents a certificate that has expired"]
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_a_server_may_require_a_client_certificate(authority: Authority) -> None:
     """A client presents its certificate when asked; without one the error says so."""
@@ -113,6 +115,7 @@ def test_openssl_alerts_are_explained(reason: str, text: str) -> None:
     assert is_certain
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_tls_to_plain_text_is_explained() -> None:
     """An https endpoint that speaks plain text is distinguished from an untrusted one."""
@@ -120,6 +123,7 @@ async def test_tls_to_plain_text_is_explained() -> None:
         await refusal(f"http://127.0.0.1:{server.port}", f"https://127.0.0.1:{server.port}")
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_plain_text_to_tls_is_explained(authority: Authority) -> None:
     """An http endpoint that speaks TLS is a hint to use https."""
@@ -138,6 +142,7 @@ async def test_a_file_that_is_missing_is_named(authority: Authority, missing: st
     assert caught.value.details == {"field": f"tls.{missing}"}
 
 
+@pytest.mark.medium
 async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
     """A file with the wrong contents fails connect() by name, without a terminal prompt."""
     cert, key = authority.issue("client")
@@ -153,6 +158,7 @@ async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
             await Client("https://localhost:1", tls=tls).connect()
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_renewed_files_are_read_at_the_next_connection(authority: Authority) -> None:
     """A running client keeps working after its certificate and the CA have been replaced."""
@@ -176,6 +182,7 @@ async def test_renewed_files_are_read_at_the_next_connection(authority: Authorit
                 assert client.endpoint.endswith(str(renewed.port))
 
 
+@pytest.mark.medium
 @pytest.mark.production
 async def test_a_client_may_start_during_a_certificate_renewal(authority: Authority) -> None:
     """A certificate whose new key is not written yet is tried again until it is."""

@@ -88,6 +88,7 @@ async def test_a_task_is_done_by_one_worker() -> None:
         assert (group.under_way, group.waiting, group.dead) == (0, 0, 0)
 
 
+@pytest.mark.medium
 async def test_an_unfinished_task_is_redelivered() -> None:
     """A task that a worker has not finished when it leaves is run by the next one."""
     begun, may_end = asyncio.Event(), asyncio.Event()
@@ -109,6 +110,7 @@ async def test_an_unfinished_task_is_redelivered() -> None:
             assert (await task.wait_result(0.01, 30)).return_value == "done"
 
 
+@pytest.mark.medium
 async def test_a_task_that_fails_is_sent_again() -> None:
     """Taskiq's retry middleware resends a task under the same id."""
     async with started("retried") as broker:
@@ -125,6 +127,7 @@ async def test_a_task_that_fails_is_sent_again() -> None:
         assert (await task.wait_result(0.01, 30)).return_value == 3
 
 
+@pytest.mark.medium
 async def test_a_delayed_task_starts_later() -> None:
     """A label sets a task's delay; one that is not a number of seconds is rejected."""
     async with started("delayed") as broker:
@@ -142,6 +145,7 @@ async def test_a_delayed_task_starts_later() -> None:
             assert isinstance(failure.value.__cause__, InvalidRequest)
 
 
+@pytest.mark.medium
 async def test_acknowledging_a_lost_task_is_reported(caplog: pytest.LogCaptureFixture) -> None:
     """A worker that acknowledges a task it no longer holds reports that, and continues."""
 
@@ -216,6 +220,7 @@ async def test_a_result_that_cannot_be_stored_becomes_an_error(value: object) ->
             result.raise_for_error()
 
 
+@pytest.mark.medium
 async def test_progress_can_be_read() -> None:
     """The sender reads what a task reports through Taskiq's tracker."""
     async with started("progress", works=False) as sender, started("progress") as worker:
@@ -230,6 +235,7 @@ async def test_progress_can_be_read() -> None:
         assert (progress.state, progress.meta) == ("STARTED", {"percent": 50})
 
 
+@pytest.mark.medium
 async def test_shutdown_lets_a_running_task_finish() -> None:
     """Its result is stored, and it is acknowledged, before the broker disconnects."""
     begun = asyncio.Event()
@@ -270,6 +276,7 @@ async def test_a_sender_restores_a_removed_group() -> None:
         assert (await client.consumers.get("removed")).hold
 
 
+@pytest.mark.medium
 async def test_results_are_stored_after_their_lease_has_ended() -> None:
     """A lease that was revoked, or lost in a restore, is replaced."""
     async with started("revoked") as broker, Client() as client:
@@ -364,6 +371,7 @@ async def test_a_sender_that_may_only_publish_holds_its_tasks(
                     await change()
 
 
+@pytest.mark.medium
 async def test_a_task_stays_unacknowledged_until_its_result_has_room(client, caplog) -> None:
     await client.quotas.set(prefix="taskiq/results/", max_bytes=1)
     async with started("no-room") as broker:

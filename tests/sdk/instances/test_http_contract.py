@@ -67,6 +67,7 @@ def chunks():
     yield from (b"te", b"a")
 
 
+@pytest.mark.medium
 def test_the_request_and_the_response_carry_the_name_of_the_service(lab):
     server = lab.server("a")
     caller = lab.caller(server)
@@ -79,6 +80,7 @@ def test_the_request_and_the_response_carry_the_name_of_the_service(lab):
     assert len(server.connections) == 1
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("body", [lambda: b"tea", chunks, lambda: io.BytesIO(b"tea")])
 def test_a_request_that_found_no_connection_reaches_another_instance_whole(lab, body):
     caller = lab.caller(lab.stopped("dead"), lab.server("a"))
@@ -86,6 +88,7 @@ def test_a_request_that_found_no_connection_reaches_another_instance_whole(lab, 
     assert caller.router._pickers["web"]._loads["dead"].errors
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("method", "body", "is_repeated"),
     [("GET", None, True), ("POST", b"tea", False), ("GET", chunks, False)],
@@ -97,6 +100,7 @@ def test_only_a_safe_request_with_a_replayable_body_is_sent_twice(lab, method, b
     assert sum(len(server.requests) for server in servers) == (4 if is_repeated else 1)
 
 
+@pytest.mark.medium
 def test_a_request_that_timed_out_is_not_repeated(lab):
     servers = [lab.server(name, "hang") for name in "ab"]
     with pytest.raises(lab.library.read_timeout):
@@ -104,6 +108,7 @@ def test_a_request_that_timed_out_is_not_repeated(lab):
     assert block_until("the request", lambda: sum(len(each.requests) for each in servers)) == 1
 
 
+@pytest.mark.medium
 def test_when_all_refuse_the_error_belongs_to_the_library_and_names_each(lab):
     with pytest.raises(lab.library.refused, match="a at .* did not answer.*b at ") as caught:
         lab.caller(lab.stopped("a"), lab.stopped("b")).request("POST", "http://web/")
@@ -115,6 +120,7 @@ def test_when_all_refuse_the_error_belongs_to_the_library_and_names_each(lab):
     assert sum(load.errors for load in caller.router._pickers["web"]._loads.values()) == 5
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("fault", [{"status": 500}, {"behavior": "cut"}])
 def test_server_errors_and_broken_bodies_eject_an_instance(lab, fault):
     failing, refusing = lab.server("a", **fault), lab.server("b", status=404)
@@ -125,6 +131,7 @@ def test_server_errors_and_broken_bodies_eject_an_instance(lab, fault):
     assert len(failing.requests) == 5
 
 
+@pytest.mark.medium
 def test_an_instance_is_busy_until_its_response_is_read_or_closed(lab):
     servers = {name: lab.server(name) for name in "ab"}
     caller = lab.caller(*servers.values())
@@ -144,6 +151,7 @@ def test_an_address_that_is_not_a_host_is_skipped(lab):
     assert str(caught.value).count("is not a host") == 3
 
 
+@pytest.mark.medium
 def test_an_instance_must_prove_that_it_is_the_service(lab, tmp_path):
     """A certificate for its address or for another service is not enough."""
     authority = Authority(tmp_path)
@@ -171,6 +179,7 @@ def test_a_connection_to_one_service_carries_no_request_for_another(lab, tmp_pat
     assert [head["Host"] for _, _, head, _ in billing.requests] == ["billing"] * 2
 
 
+@pytest.mark.medium
 def test_services_that_share_an_address_each_reuse_their_connection(lab, tmp_path):
     authority = Authority(tmp_path)
     server = lab.server("a", tls=authority.context("web", "billing"))
@@ -181,6 +190,7 @@ def test_services_that_share_an_address_each_reuse_their_connection(lab, tmp_pat
     assert len(server.connections) == 2
 
 
+@pytest.mark.medium
 def test_a_handshake_that_times_out_is_a_failure_to_connect(lab):
     silent = lab.stopped("silent")
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -208,6 +218,7 @@ def test_the_adapter_keeps_no_connections_to_instances_of_earlier_deployments(mo
         assert len(steady.connections) == 1
 
 
+@pytest.mark.medium
 def test_redirects_are_followed_by_name(lab):
     web, billing, outside = (lab.server(name) for name in ("web", "billing", "outside"))
     caller = lab.caller(web)
@@ -233,6 +244,7 @@ def test_cookies_belong_to_the_service_and_not_to_an_address(lab):
     assert [headers["Cookie"] for _, _, headers, _ in first.requests] == [None] * 3
 
 
+@pytest.mark.medium
 def test_only_other_hosts_use_the_proxy_of_the_environment(lab, monkeypatch):
     web, proxy, outside = (lab.server(name) for name in ("web", "proxy", "outside"))
     monkeypatch.setenv("HTTP_PROXY", f"http://ada:secret@127.0.0.1:{proxy.port}")
@@ -244,6 +256,7 @@ def test_only_other_hosts_use_the_proxy_of_the_environment(lab, monkeypatch):
     assert lab.caller(web).request("GET", url).text == "outside"
 
 
+@pytest.mark.medium
 def test_a_failed_lookup_is_an_error_of_the_library(lab, monkeypatch):
     monkeypatch.setattr("coordinator_sdk.cache.OPEN_SECONDS", 0.01)
     caller = lab.caller()

@@ -47,6 +47,7 @@ async def test_streams_and_their_errors_are_converted(inner: Any) -> None:
         assert isinstance(caught.value, NoInstance)
 
 
+@pytest.mark.medium
 def test_a_safe_request_is_retried(inner: Any, coordinator_sync_client: sync.Client) -> None:
     errors = [inner.ReadError("reset")]
 
@@ -59,6 +60,7 @@ def test_a_safe_request_is_retried(inner: Any, coordinator_sync_client: sync.Cli
         assert http.get("http://web/").content == b"tea"
 
 
+@pytest.mark.medium
 async def test_a_connection_to_one_service_carries_no_request_for_another(
     inner: Any, tmp_path: Path
 ) -> None:

@@ -84,6 +84,7 @@ def test_a_cut_off_clients_session_expires(server: EmbeddedCoordinator, near: sy
         silent.kv.put("back", "x")
 
 
+@pytest.mark.medium
 async def test_a_schedule_runs_at_each_planned_time(server: EmbeddedCoordinator) -> None:
     """Advancing by an hour triggers that hour's run, even right after the schedule was defined."""
     async with Client(server.url) as client:
@@ -193,6 +194,7 @@ def test_a_paused_server_answers_later(server: EmbeddedCoordinator, near: sync.C
     assert near.kv.get("paused") is not None
 
 
+@pytest.mark.medium
 def test_a_server_that_cannot_start_says_why(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -248,6 +250,7 @@ def test_a_cluster_survives_the_loss_of_its_leader(cluster: EmbeddedCluster) -> 
             assert found.value == b"2"
 
 
+@pytest.mark.medium
 def test_time_passes_for_a_cluster(cluster: EmbeddedCluster) -> None:
     """The members keep their leader, and a lease ends for all."""
     with sync.Client(cluster.url) as client:

@@ -8,6 +8,7 @@ import pytest
 from coordinator_sdk import Client, sync
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", [Client, sync.Client])
 def test_autospec_checks_the_methods_of_parts(kind):
     """Wrong names and arguments fail, and only the asynchronous client is awaited."""

@@ -208,6 +208,7 @@ async def test_an_exit_in_one_thread_stops_the_request_server(
         assert await serving == (status or None)
 
 
+@pytest.mark.medium
 async def test_a_thread_that_overruns_keeps_its_slot(
     member: CoordinatorProcess, namespace: str, caller: Client
 ) -> None:
@@ -238,6 +239,7 @@ async def test_a_thread_that_overruns_keeps_its_slot(
     assert calls == ["begun", "ended"] * 2
 
 
+@pytest.mark.medium
 async def test_steps_that_never_await_let_the_loop_turn(caller: Client) -> None:
     """However many slots there are, the loop turns after every slow item."""
     worker, order = Worker(caller._link), list[str]()
@@ -310,6 +312,7 @@ def test_a_job_in_a_thread_fails_at_its_time_limit(
         assert client.jobs.get("job").state == "failed"
 
 
+@pytest.mark.medium
 async def test_a_job_runs_again_once_its_outcome_has_expired(caller: Client) -> None:
     runs: list[None] = []
 
@@ -442,6 +445,7 @@ async def test_a_closing_client_starts_only_the_jobs_of_its_handlers(
     assert len(runs) == 1
 
 
+@pytest.mark.medium
 async def test_a_job_starts_after_a_stop_that_the_client_outlives(caller: Client) -> None:
     """A web application still serves requests then, and shutdown hooks run."""
     await caller._link.workers.drain()

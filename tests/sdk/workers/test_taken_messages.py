@@ -191,6 +191,7 @@ def test_a_stop_does_not_wait_for_a_message_that_a_thread_has_dropped(
         assert client.consumers.get("work").waiting == 1
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "wrap", [lambda m: [m], lambda m: ("first", m), lambda m: {1: m}], ids=["list", "tuple", "dict"]
 )
@@ -262,6 +263,7 @@ async def test_a_reader_can_settle_its_messages_after_its_loop(
     assert await unsettled(observer) == 0
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("end", ["grace", "cancelled before", "cancelled meanwhile"])
 async def test_a_message_that_nobody_settles_is_returned(
     client: Client, consumer: Consumer, end: str

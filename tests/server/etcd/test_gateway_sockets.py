@@ -89,6 +89,7 @@ async def test_bytes_that_are_not_text_get_an_error(
     assert not caplog.records
 
 
+@pytest.mark.medium
 async def test_a_unary_call_answers_once_and_closes(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -183,6 +184,7 @@ async def test_a_refused_call_does_nothing(
     assert not (await grpc.call("/etcdserverpb.KV/Range", key=b"refused")).kvs
 
 
+@pytest.mark.medium
 async def test_a_client_that_never_reads_is_paused(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -255,6 +257,7 @@ async def test_opening_a_socket_checks_origin_path_and_token(tmp_path: Path) -> 
             assert (await receive(socket))["canceled"] is True
 
 
+@pytest.mark.medium
 async def test_limits_hold_for_sockets(tmp_path: Path) -> None:
     """An oversized or never-ending message closes the connection; a stopping server notifies the
     client."""

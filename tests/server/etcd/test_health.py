@@ -35,6 +35,7 @@ async def test_a_health_watch_stays_open(grpc: Grpc) -> None:
         more.cancel()
 
 
+@pytest.mark.medium
 async def test_a_failed_member_reports_not_serving(
     grpc: Grpc, member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -93,6 +93,7 @@ async def test_lease_calls_do_not_see_sessions(grpc: Grpc, member: Running) -> N
     assert (await stream.receive()).TTL == 0
 
 
+@pytest.mark.medium
 async def test_leases_are_listed_by_expiry(grpc: Grpc) -> None:
     """The lease that expires first is listed first."""
     await grpc.call(f"{LEASE}Grant", TTL=5000, ID=11)

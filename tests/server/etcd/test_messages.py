@@ -59,6 +59,7 @@ def test_the_default_descriptor_pool_is_untouched() -> None:
         descriptor_pool.Default().FindMessageTypeByName("etcdserverpb.PutRequest")
 
 
+@pytest.mark.medium
 @given(st.integers(0, (1 << 64) - 1))
 def test_numbers_are_written_as_protobuf_does(number: int) -> None:
     """The varint of any number is what protobuf writes."""
@@ -172,6 +173,7 @@ def test_base64_errors_name_the_byte(text: str, place: int) -> None:
     assert error.value.message == f"illegal base64 data at input byte {place}"
 
 
+@pytest.mark.medium
 @given(st.binary(max_size=200))
 def test_base64_is_read(data: bytes) -> None:
     """Any bytes in base64 are read, with line ends or without."""

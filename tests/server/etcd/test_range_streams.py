@@ -67,6 +67,7 @@ async def test_a_stream_shows_one_revision(grpc: Grpc) -> None:
             await streamed(grpc, **({"key": b"past"} | fields))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("path", "fields"), [(STREAM, SPAN), (SNAPSHOT, {}), (RANGE, SPAN)])
 async def test_a_slow_range_reader_still_gets_watch_events(
     member: Running, grpc: Grpc, path: str, fields: dict[str, Any]

@@ -96,6 +96,7 @@ async def test_unknown_leases_get_no_lock(grpc: Grpc) -> None:
         await grpc.call(f"{LOCK}Unlock")
 
 
+@pytest.mark.medium
 async def test_an_election_has_one_leader_at_a_time(grpc: Grpc) -> None:
     """Campaign, proclaim, leader and resign follow etcd's recipe."""
     first, second = await lease(grpc, 0xE1), await lease(grpc, 0xE2)
@@ -117,6 +118,7 @@ async def test_an_election_has_one_leader_at_a_time(grpc: Grpc) -> None:
         await grpc.call(f"{ELECTION}Proclaim", leader=leader, value=b"late")
 
 
+@pytest.mark.medium
 async def test_leaders_are_observed(grpc: Grpc, member: Running) -> None:
     """Observe reports each leader and each proclamation, including those of later leaders."""
     stream = grpc.stream(f"{ELECTION}Observe")

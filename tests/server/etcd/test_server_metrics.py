@@ -98,6 +98,7 @@ async def test_traffic_of_grpc_is_counted(member: Running) -> None:
     assert (await read(member))[commits] > 0
 
 
+@pytest.mark.medium
 @pytest.mark.asyncio(loop_scope="module")
 async def test_committed_proposals_are_the_commit_index(
     member: Running, monkeypatch: pytest.MonkeyPatch

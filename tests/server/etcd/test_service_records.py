@@ -121,6 +121,7 @@ async def test_each_zone_maps_to_a_namespace(member: Running, grpc: Grpc, sessio
     assert found.kvs[1].key == b"/skydns/example/dev/orders/a"
 
 
+@pytest.mark.medium
 async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, session: str) -> None:
     """A put or delete of a record's key is rejected with the reason; nearby keys are writable."""
     await register(member, session, "orders", "a")

@@ -156,6 +156,7 @@ async def test_hashes_depend_on_the_data_alone(grpc: Grpc) -> None:
     assert (code, text) == (11, "etcdserver: mvcc: required revision is a future revision")
 
 
+@pytest.mark.medium
 async def test_defragmenting_changes_nothing(grpc: Grpc) -> None:
     """Defragment answers without a header, as etcd 3.4 does."""
     assert not (await grpc.call(f"{MAINTENANCE}Defragment")).HasField("header")
@@ -168,6 +169,7 @@ async def test_leadership_moves_only_to_a_voter(grpc: Grpc) -> None:
     assert await refused(grpc, f"{MAINTENANCE}MoveLeader") == bad
 
 
+@pytest.mark.medium
 async def test_a_snapshot_is_a_backup(grpc: Grpc, tmp_path: Path) -> None:
     """The stream is a backup that can be restored: whole blocks, then their SHA-256."""
     await grpc.call("/etcdserverpb.KV/Put", key=b"saved")

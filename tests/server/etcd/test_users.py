@@ -68,6 +68,7 @@ async def test_the_role_of_root_allows_everything(people: People) -> None:
     assert (permission.permType, permission.key, permission.range_end) == (2, b"", b"\0")
 
 
+@pytest.mark.medium
 async def test_revoking_a_permission_ends_its_watches(people: People) -> None:
     """Revoking a permission ends the watches that need it, and no others of the stream."""
     token = await people.join("watcher", (b"a", b""), (b"b", b""))
@@ -86,6 +87,7 @@ async def test_revoking_a_permission_ends_its_watches(people: People) -> None:
     stream.reset()
 
 
+@pytest.mark.medium
 async def test_revoking_a_permission_ends_observe(people: People) -> None:
     """An election observer's stream ends when it may no longer read the election's keys."""
     token = await people.join("observer", (b"e/", b"e0"))
@@ -113,6 +115,7 @@ async def test_revoking_a_permission_stops_lease_renewals(people: People) -> Non
         await stream.receive()
 
 
+@pytest.mark.medium
 async def test_a_password_change_invalidates_tokens(people: People) -> None:
     """After a password change, clients get etcd's error that makes them log in again."""
     token = await people.join("changer", (b"c", b""))
@@ -145,6 +148,7 @@ async def test_leases_are_listed_for_those_who_may_read_their_keys(people: Peopl
         await people.grpc.call(path, token, ID=created[1].ID, keys=True)
 
 
+@pytest.mark.medium
 async def test_a_grpc_change_records_its_user(people: People) -> None:
     """A change over gRPC records its user, as over every other protocol."""
     token = await people.join("author", (b"w", b""))

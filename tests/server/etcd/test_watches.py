@@ -217,6 +217,7 @@ async def test_no_progress_while_one_watch_lags(grpc: Grpc, member: Running) -> 
     assert (answer.watch_id, answer.header.revision) == (-1, ahead)
 
 
+@pytest.mark.medium
 async def test_only_the_watch_beyond_the_limit_is_rejected(tmp_path: Path) -> None:
     """A watch beyond the limit is rejected with the reason; the others of its stream continue, and
     a new one is accepted once one has ended."""

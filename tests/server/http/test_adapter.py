@@ -80,6 +80,7 @@ async def stored(front: Front, key: str) -> bytes | None:
     return answer.body if answer.status == 200 else None
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("chunked", [False, True])
 async def test_an_http2_upgrade_offer_keeps_the_body(front: Front, chunked: bool) -> None:
     """A request that offers HTTP/2 is served with its whole body, in one packet or many."""

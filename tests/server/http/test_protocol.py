@@ -30,12 +30,14 @@ async def refused(raw: Raw) -> tuple[int, dict[str, str]]:
 # ---------------------------------------------------------------- slow
 
 
+@pytest.mark.medium
 async def test_silent_connection_is_closed(hasty: Running) -> None:
     """A connection that sends nothing is closed without a response."""
     async with hasty.raw() as raw:
         assert await raw.rest() == b""
 
 
+@pytest.mark.medium
 async def test_slow_headers_time_out(hasty: Running) -> None:
     """Headers that do not arrive in time are rejected, even if bytes keep trickling in."""
     async with hasty.raw() as raw:
@@ -102,6 +104,7 @@ def stalled(member: Running) -> list[HttpProtocol]:
 # ---------------------------------------------------------------- large
 
 
+@pytest.mark.medium
 async def test_too_many_headers_get_431(member: Running) -> None:
     """More than a hundred headers are refused with 431."""
     async with member.raw() as raw:
@@ -252,6 +255,7 @@ async def test_more_hosts_and_origins_can_be_allowed(tmp_path: Path) -> None:
         assert (await named.request("PUT", "/v1/kv/a", b"1", headers)).status == 200
 
 
+@pytest.mark.medium
 async def test_the_advertised_url_is_an_allowed_origin(tmp_path: Path) -> None:
     """A page at a member's advertised URL may use the member, even if a proxy terminates TLS."""
     async with running(tmp_path, advertise_client_urls=("https://db.example:443",)) as behind:
@@ -296,6 +300,7 @@ async def test_probes_accept_any_host_name(member: Running) -> None:
 # ---------------------------------------------------------------- too many
 
 
+@pytest.mark.medium
 async def test_connections_beyond_the_cap_get_429(tmp_path: Path) -> None:
     """Connections beyond the cap get 429 until others close."""
     async with running(tmp_path, limits=few(connections=1, connections_reserve=1)) as narrow:
@@ -316,6 +321,7 @@ async def test_connections_beyond_the_cap_get_429(tmp_path: Path) -> None:
 # ---------------------------------------------------------------- stopping
 
 
+@pytest.mark.medium
 async def test_shutdown_notifies_clients_and_ends_streams(tmp_path: Path) -> None:
     """A stopping member sends a notice and 1012 to its clients and ends their streams, in time."""
     async with running(tmp_path) as stopping, contextlib.AsyncExitStack() as stack:

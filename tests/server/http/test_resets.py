@@ -7,6 +7,7 @@ import struct
 from pathlib import Path
 
 import msgspec
+import pytest
 
 from tests.support.member import Running, running
 from tests.support.users import PASSWORD, guarded
@@ -50,6 +51,7 @@ async def test_a_request_of_a_reset_connection_is_not_served(tmp_path: Path) -> 
         await until(lambda: not member.serving.connection_slots.connections)
 
 
+@pytest.mark.medium
 async def test_a_reset_during_an_upgrade_leaks_no_connection(tmp_path: Path) -> None:
     """A connection that is reset while it switches to WebSocket or HTTP/2 is no longer counted."""
     async with guarded(tmp_path) as one:

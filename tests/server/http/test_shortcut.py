@@ -178,6 +178,7 @@ async def test_the_quota_of_connections_holds(
     assert (await compared(open_member, ORDERS)).status == 429
 
 
+@pytest.mark.medium
 async def test_an_answer_is_encoded_once_for_each_state_of_the_service(
     open_member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -240,6 +241,7 @@ async def test_a_list_of_many_instances(tmp_path: Path) -> None:
         assert (await compared(member, ORDERS)).body == first.body
 
 
+@pytest.mark.medium
 async def test_a_replaced_state_is_not_answered_from_the_cache(tmp_path: Path) -> None:
     """A member that is rebuilt may get other records at the same revision."""
     async with running(tmp_path, domains=[API]) as member:
@@ -253,6 +255,7 @@ async def test_a_replaced_state_is_not_answered_from_the_cache(tmp_path: Path) -
         assert [one["instance"] for one in answer.json["instances"]] == ["a"]
 
 
+@pytest.mark.medium
 async def test_if_none_match(open_member: Running) -> None:
     """The status is 304 for as long as the list is the same."""
     target = "/v1/services/tagged/instances"
@@ -269,6 +272,7 @@ async def test_if_none_match(open_member: Running) -> None:
     assert answer.headers["etag"] != etag
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("target", [ORDERS, f"{ORDERS}?serializable=true"])
 async def test_pipelined_requests_keep_their_order(open_member: Running, target: str) -> None:
     """Answers of both paths leave in the order of their requests, however many are waiting."""

@@ -112,6 +112,7 @@ async def test_a_rejected_put_does_not_fail_its_frame(member: Running) -> None:
     assert last == first + 1
 
 
+@pytest.mark.medium
 async def test_a_resent_frame_is_not_applied_twice(member: Running) -> None:
     """Puts that are resent with the same ids get their original responses."""
     async with member.web_socket() as socket:

@@ -86,6 +86,7 @@ def test_renewals_that_follow_each_other_share_one_request() -> None:
         end_loop(loop, [])
 
 
+@pytest.mark.medium
 @in_module_loop
 async def test_only_periodic_renewals_wait_and_progress_shares_their_frame(
     member: Running, monkeypatch: pytest.MonkeyPatch
@@ -169,6 +170,7 @@ async def test_a_connection_is_pinged_only_after_an_idle_interval(member: Runnin
             await until(lambda: not connection._silence_s)
 
 
+@pytest.mark.medium
 @in_module_loop
 async def test_a_standby_is_pinged_in_every_other_interval(member: Running) -> None:
     async with member.web_socket(greet=False) as socket:

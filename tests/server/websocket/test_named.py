@@ -108,6 +108,7 @@ async def test_a_message_without_an_id_keeps_the_connection(socket: NamedSocket)
     assert "'locks.acquire'" in error["message"]
 
 
+@pytest.mark.medium
 async def test_a_resent_change_is_applied_once(member: Running, socket: NamedSocket) -> None:
     """A change that is resent on a new connection gets its first outcome, down to the floor."""
     hello = await socket.call("hello")
@@ -144,6 +145,7 @@ async def test_a_burst_without_a_floor_waits(socket: NamedSocket, is_array: bool
     assert revisions == sorted(revisions)
 
 
+@pytest.mark.medium
 async def test_the_floor_rises_by_itself(socket: NamedSocket) -> None:
     """A client that sends no floor can make more changes than the cluster keeps outcomes."""
     for _ in range(3):
@@ -180,6 +182,7 @@ async def test_omitted_retention_limits_stay(socket: NamedSocket) -> None:
     assert (kept["max_messages"], kept["max_age_ms"]) == (5, 60_000)
 
 
+@pytest.mark.medium
 async def test_the_lock_of_the_manual(
     member: Running, socket: NamedSocket, repository: Path
 ) -> None:

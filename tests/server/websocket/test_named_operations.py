@@ -188,6 +188,7 @@ async def test_no_number_is_too_large_for_javascript(codec: NamedCodec) -> None:
         assert error["error"]["details"] == {"limits": [sent]}
 
 
+@pytest.mark.medium
 async def test_the_typescript_types_are_current() -> None:
     """The committed types are what the generator writes; `make fix` updates them."""
     assert typescript_types.TARGET.read_text(encoding="utf-8") == typescript_types.render()

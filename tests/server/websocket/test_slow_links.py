@@ -22,6 +22,7 @@ def test_parts_end_between_characters(offset: int) -> None:
     assert max(map(len, parts)) <= TEXT_PART_BYTES + 1
 
 
+@pytest.mark.medium
 async def test_only_a_client_that_asks_gets_parts(tmp_path: Path) -> None:
     value = "x" * 2 * TEXT_PART_BYTES
     async with running(tmp_path) as member:
@@ -36,6 +37,7 @@ async def test_only_a_client_that_asks_gets_parts(tmp_path: Path) -> None:
     assert json.loads("".join(part[1:] for part in parts))["result"] == whole
 
 
+@pytest.mark.medium
 async def test_a_slow_upload_is_confirmed_while_it_arrives(tmp_path: Path) -> None:
     request = {"id": 9, "op": "kv.put", "params": {"key": "slow", "value": "x" * 500}}
     unsent = Frame(Opcode.TEXT, json.dumps(request).encode()).serialize(mask=True)

@@ -128,6 +128,7 @@ async def test_responses_of_one_loop_turn_share_a_frame(member: Running) -> None
         assert len(items) == 50
 
 
+@pytest.mark.medium
 async def test_a_long_frame_is_served_in_turns(member: Running) -> None:
     """Of many requests in one message some are served, then others get their turn."""
     loop, tag = asyncio.get_running_loop(), str(LeaseTimeToLive.__struct_config__.tag)
@@ -262,6 +263,7 @@ async def test_writing_transactions_read_the_past(
         assert retried.details == {"revision": result.revision}
 
 
+@pytest.mark.medium
 async def test_large_transactions_are_served_in_slices(member: Running) -> None:
     """A transaction that reads or compares very many keys goes through the log, in slices."""
     async with member.web_socket() as socket:
@@ -445,6 +447,7 @@ async def test_streams_end_with_their_connection(member: Running) -> None:
     await until(lambda: len(member.node.hub) == before)
 
 
+@pytest.mark.medium
 async def test_streams_are_limited_and_have_unique_ids(strict: Running) -> None:
     """A connection has a limited number of streams, and no id twice."""
     async with strict.web_socket() as socket:
@@ -475,6 +478,7 @@ async def test_no_stream_outlives_its_id(member: Running) -> None:
 # ---------------------------------------------------------------- limits
 
 
+@pytest.mark.medium
 async def test_many_requests_wait_their_turn(strict: Running) -> None:
     """More requests than may be in flight wait, and all are answered."""
     async with strict.web_socket() as socket:
@@ -529,6 +533,7 @@ async def test_silence_ends_a_connection(hasty: Running) -> None:
         await lively.call(Ping())
 
 
+@pytest.mark.medium
 async def test_no_greeting_ends_a_connection(hasty: Running) -> None:
     """A client that does not greet is closed."""
     async with hasty.web_socket(greet=False) as socket:
@@ -675,6 +680,7 @@ async def test_an_unencodable_response_fails_only_its_request(
     assert member.node.failure is None
 
 
+@pytest.mark.medium
 async def test_thousands_of_leases_are_renewed_at_once(member: Running) -> None:
     """One request may renew ten thousand leases; beyond that, the error states the limit."""
     async with member.web_socket() as socket:

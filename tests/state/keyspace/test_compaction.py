@@ -63,6 +63,7 @@ def test_a_version_is_dropped_when_no_read_can_see_it(stored) -> None:
     assert len(stored.keyspace.stores[USER].deleted_keys) == 0
 
 
+@pytest.mark.medium
 def test_a_version_superseded_in_its_own_revision_stays_readable(stored) -> None:
     """A version superseded by its own entry stays readable at that very revision."""
     txn = stored.keyspace.begin()

@@ -103,6 +103,7 @@ def test_the_time_index_is_bounded() -> None:
     TimeIndex().forget_below(5)
 
 
+@pytest.mark.medium
 def test_thinning_again_and_again_keeps_old_times_precise() -> None:
     """Through many restarts, bursts and pauses, a time maps to a revision that is never later, and
     earlier by only a small part of its age."""

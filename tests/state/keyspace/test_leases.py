@@ -83,6 +83,7 @@ def test_a_revoke_without_keys_makes_no_revision(stored) -> None:
     assert stored.commit(txn).revision == 1
 
 
+@pytest.mark.medium
 def test_a_large_revoke_can_be_sliced(stored) -> None:
     """A revoke of many keys pauses; readers see them all until it is published."""
     txn = stored.keyspace.begin()

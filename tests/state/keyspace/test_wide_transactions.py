@@ -47,6 +47,7 @@ def test_disjoint_reads_are_admitted_without_visiting_their_keys() -> None:
     assert 0 < counts.total(PACKAGE) < KEYS / 10
 
 
+@pytest.mark.medium
 def test_disjoint_reads_of_past_or_new_values_are_still_limited() -> None:
     """The size of the live records says nothing about either."""
     value, keys = bytes(1 << 20), [key(number) for number in range(65)]

@@ -63,6 +63,7 @@ def test_replay_gives_the_same_chain():
     assert state_of(replayed(entries)) == state_of(member.machine)
 
 
+@pytest.mark.medium
 def test_chain_continues_after_a_restart():
     """A restart from any state of the database leads to the same chain."""
     for saved_after in range(len(BODIES) + 1):

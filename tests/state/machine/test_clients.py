@@ -146,6 +146,7 @@ def test_outcomes_are_bounded_for_the_largest_user(monkeypatch: pytest.MonkeyPat
     assert table.find(2, 10, body) is None
 
 
+@pytest.mark.medium
 def test_outcomes_are_dropped_alike_with_and_without_batches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

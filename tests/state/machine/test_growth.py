@@ -258,6 +258,7 @@ def test_any_number_of_jobs_start_before_format_6():
         assert member.execute(JobStart(NS, str(number), ANA, "o")).token
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("cause", ["lowered quota", "upgrade"])
 def test_the_reserve_lies_above_records_that_the_quota_has_inherited(cause: str):
     """So the backlog can be consumed, also after a restart. It follows the records down."""
@@ -339,6 +340,7 @@ HOLDING: dict[str, Callable[[str, int], Any]] = {
 }
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("what", HOLDING)
 def test_the_sessions_of_one_user_have_a_share_of_the_quota(cluster: Cluster, what: str):
     """Other users go on, and the count survives a restart and returns to zero."""
@@ -382,6 +384,7 @@ def test_a_value_that_grows_counts_and_a_release_makes_room(cluster: Cluster):
     cluster.do(ElectionProclaim(NS, "b", ANA, "o", tokens[1], value))
 
 
+@pytest.mark.medium
 def test_long_reasons_of_cancellations_count_too(cluster: Cluster):
     """A cancellation without one always passes."""
     names = [str(number) for number in range(200)]

@@ -122,6 +122,7 @@ def test_ticks_and_proposals_pass_between_slices():
     assert len(seen) == 1
 
 
+@pytest.mark.medium
 def test_no_request_fails_while_a_large_entry_is_applied():
     """However long a large entry takes, requests made meanwhile are served, not rejected."""
     member = filled()
@@ -151,6 +152,7 @@ def deliver_in_slices(member: SteppedMember) -> list[int]:
     return slices
 
 
+@pytest.mark.medium
 def test_finishing_a_large_entry_is_as_short_as_a_slice():
     """Little work is left for all changes together once the last slice is applied."""
     member = filled()
@@ -164,6 +166,7 @@ def test_finishing_a_large_entry_is_as_short_as_a_slice():
     assert max(steps[len(steps) // 2 :]) <= max(steps[:3])
 
 
+@pytest.mark.medium
 def test_watchers_get_all_events_of_an_applied_entry():
     """Watchers get all changes of an entry, even if the state is replaced right afterwards."""
     member = filled()
@@ -277,6 +280,7 @@ def test_sum_of_ranges_makes_a_transaction_large(body: Txn):
     assert answer.result().succeeded
 
 
+@pytest.mark.medium
 def test_large_lease_keeps_its_kind():
     """Closing a plain lease as a session, or revoking a session, is rejected at any size."""
     member = filled(lease=6)
@@ -288,6 +292,7 @@ def test_large_lease_keeps_its_kind():
     assert count(member) == COUNT
 
 
+@pytest.mark.medium
 def test_sliced_and_unsliced_apply_give_the_same_state(monkeypatch: pytest.MonkeyPatch):
     """An entry applied in slices leaves the same state and chain as one applied at once."""
     sliced, whole = filled(lease=6), filled(lease=6)

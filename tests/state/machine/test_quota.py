@@ -40,6 +40,7 @@ def put_until(member: SteppedMember, is_done: Callable[[], bool], key: bytes = b
         member.execute(Put(key or b"new/%d" % member.machine.index, VALUE))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("write", WRITES)
 def test_history_neither_refuses_a_write_nor_outgrows_the_quota(member: SteppedMember, write: str):
     """Writes make their own space, keep recent history, and do the same when they are replayed."""
@@ -61,6 +62,7 @@ def test_history_neither_refuses_a_write_nor_outgrows_the_quota(member: SteppedM
     assert state_of(member.reloaded()) == final
 
 
+@pytest.mark.medium
 def test_large_writes_displace_many_small_versions(member: SteppedMember):
     """The bound holds even if the versions that every entry drops are too few to make space."""
     keyspace = member.machine.keyspace

@@ -107,6 +107,7 @@ def test_unknown_client_applies_nothing(member: SteppedMember):
     assert member.value(b"a") is None
 
 
+@pytest.mark.medium
 def test_window_is_bounded(member: SteppedMember):
     """Beyond 256 outcomes at or above its floor, a client is rejected until it raises the floor."""
     for number in range(1, RECORDS_PER_CLIENT + 1):
@@ -121,6 +122,7 @@ def test_window_is_bounded(member: SteppedMember):
     assert len(member.machine.requests._clients[CLIENT].records) == RECORDS_PER_CLIENT
 
 
+@pytest.mark.medium
 def test_outcomes_below_the_floor_are_forgotten(member: SteppedMember):
     """Outcomes below the floor are dropped, also of numbers that came out of order."""
     for number in (1, 9, 3, 2, 8):

@@ -55,6 +55,7 @@ def test_publishing_stops_at_the_quota_and_other_writes_go_on():
         assert cluster.size > size
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("quota", [QUOTA, QUOTA // 2], ids=["reached", "lowered"])
 def test_the_room_is_bounded_and_leaves_the_reserve_to_consumers(quota):
     cluster = Cluster()

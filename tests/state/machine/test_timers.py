@@ -162,6 +162,7 @@ def test_a_rejected_entry_leaves_timer_deadlines_alone():
     assert fired(member, "again") >= 1
 
 
+@pytest.mark.medium
 def test_stale_deadlines_are_skipped_in_bounded_steps():
     """Of many deadlines that were renewed together, each call skips a part; the due one follows."""
     clock, count = DeadlineClock(), 3 * STALE_SKIPS_MAX

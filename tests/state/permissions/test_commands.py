@@ -225,6 +225,7 @@ def test_transactions_need_every_right(op: Any, is_allowed: bool, depth: int, in
         assert member.value(b"w") is None
 
 
+@pytest.mark.medium
 def test_large_commands_are_authorized_before_the_first_slice():
     """A range that is too large for one slice is denied as a whole."""
     member = guarded()

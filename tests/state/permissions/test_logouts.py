@@ -59,6 +59,7 @@ def test_a_write_in_flight_is_refused_after_the_logout(member: SteppedMember) ->
     member.execute(Put(b"k", b"3"), **other)
 
 
+@pytest.mark.medium
 def test_the_limit_revives_no_token_and_affects_no_other_user(member: SteppedMember) -> None:
     """Beyond the limit a user's record stops growing, its revoked tokens stay revoked and its newer
     ones valid, and other users notice nothing."""

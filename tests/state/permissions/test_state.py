@@ -83,6 +83,7 @@ def test_no_change_of_users_takes_a_revision():
     assert member.machine.keyspace.revision == revision
 
 
+@pytest.mark.medium
 def test_the_chain_covers_users_and_roles():
     """Two members that differ in a password, a right or a secret have different chains."""
     chains = []

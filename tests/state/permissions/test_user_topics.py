@@ -43,6 +43,7 @@ def store_with(*permissions: DomainPermission) -> AuthStore:
     return store
 
 
+@pytest.mark.medium
 @given(NAMES, NAMES)
 @example("al", "ice")
 @example("a.b", "a~2Eb")
@@ -63,6 +64,7 @@ def test_no_name_reaches_the_topics_of_another(one: str, other: str) -> None:
             assert rights.may_all(READ, "default", f"{topic}.") == (reader == owner)
 
 
+@pytest.mark.medium
 @given(NAMES)
 def test_every_name_becomes_one_valid_token(name: str) -> None:
     """The escaping can be reversed, so no two names collide."""

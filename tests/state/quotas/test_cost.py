@@ -56,6 +56,7 @@ def byte_codes(other_quotas: int, *, is_batched: bool) -> float:
     return count / PUTS
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("row", "is_batched"), [("unbatched put", False), ("put in a batch of 64", True)]
 )

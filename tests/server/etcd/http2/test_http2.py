@@ -99,6 +99,7 @@ async def test_an_invalid_preface_closes_the_connection(member: Running, data: b
             await grpc.closed.wait()
 
 
+@pytest.mark.medium
 async def test_silence_after_the_preface_closes_the_connection(hasty: Running) -> None:
     """A client that sends nothing after the preface is disconnected."""
     async with connected(hasty.port, greets=False) as grpc:
@@ -343,6 +344,7 @@ async def test_status_messages_are_percent_encoded(grpc: Grpc) -> None:
 # ---------------------------------------------------------------- limits and floods
 
 
+@pytest.mark.medium
 async def test_streams_have_a_limit(strict: Running) -> None:
     """One stream too many is refused, and may be tried again once another has ended."""
     async with connected(strict.port) as grpc:
@@ -401,6 +403,7 @@ async def test_empty_data_is_a_flood_too(grpc: Grpc) -> None:
     assert await ended(grpc) is H2Error.ENHANCE_YOUR_CALM
 
 
+@pytest.mark.medium
 async def test_rapid_resets_are_stopped(grpc: Grpc) -> None:
     """A client that keeps opening and immediately resetting calls gets ENHANCE_YOUR_CALM."""
     for _ in range(RESET_BUDGET + 1):
@@ -417,6 +420,7 @@ async def test_answered_calls_refill_the_frame_budget(grpc: Grpc) -> None:
         assert (await grpc.call(RANGE, key=b"k", serializable=True)).header.revision
 
 
+@pytest.mark.medium
 async def test_a_silent_connection_is_closed(hasty: Running) -> None:
     """A client that does not answer pings is disconnected."""
     async with connected(hasty.port) as grpc:
@@ -490,6 +494,7 @@ async def test_a_slow_watcher_catches_up(member: Running) -> None:
         assert answer == [b"slow/%02d" % number for number in range(60)]
 
 
+@pytest.mark.medium
 async def test_a_client_that_stalls_one_watch_stays_connected(hasty: Running) -> None:
     """A program that is busy with one event for long keeps its connection."""
     async with connected(hasty.port, greets=False) as slow, connected(hasty.port) as quick:
@@ -507,6 +512,7 @@ async def test_a_client_that_stalls_one_watch_stays_connected(hasty: Running) ->
             pings += frame.kind == frames.PING
 
 
+@pytest.mark.medium
 async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None:
     """A client that reads none of its pending responses is disconnected after a while."""
     async with connected(hasty.port) as grpc:
@@ -541,6 +547,7 @@ async def test_long_client_streams_are_replenished(grpc: Grpc) -> None:
 # ---------------------------------------------------------------- the end
 
 
+@pytest.mark.medium
 async def test_stopping_ends_streams_and_answers_calls(tmp_path_factory) -> None:
     """A stopping server sends GOAWAY, ends the streams, and closes."""
     async with running(tmp_path_factory.mktemp("stopping")) as member:
@@ -555,6 +562,7 @@ async def test_stopping_ends_streams_and_answers_calls(tmp_path_factory) -> None
             assert await ended(grpc) is H2Error.NO_ERROR
 
 
+@pytest.mark.medium
 async def test_a_goaway_of_the_client_closes_when_all_is_answered(grpc: Grpc) -> None:
     """After a client's GOAWAY its calls are still answered; then the connection ends."""
     stream = grpc.open(PUT)

@@ -72,6 +72,7 @@ async def test_unfinished_messages_have_a_limit_in_bytes() -> None:
     memory.close()
 
 
+@pytest.mark.medium
 async def test_windows_granted_with_each_call_are_no_flood() -> None:
     """Clients that grant every stream its window at once may begin any number of calls."""
     memory = Memory()

@@ -112,6 +112,7 @@ def test_entries_are_bounded(count: int, size: int) -> None:
     assert not contents(member)["keys"]
 
 
+@pytest.mark.medium
 def test_a_half_removed_namespace_is_frozen(monkeypatch: pytest.MonkeyPatch) -> None:
     """After every single record, and across restarts, nothing runs on the incomplete rest."""
     monkeypatch.setattr(removal, "SLICE_MAX", 1)
@@ -157,6 +158,7 @@ def test_a_nested_command_is_refused() -> None:
         txn.perform(TopicPublish("shop", "x", b"x"))
 
 
+@pytest.mark.medium
 def test_a_restored_cluster_completes_the_removal(monkeypatch: pytest.MonkeyPatch) -> None:
     """A restore ends all sessions, whose hooks must not meet the incomplete records."""
     monkeypatch.setattr(removal, "SLICE_MAX", 4)
