@@ -24,6 +24,7 @@ from tests.deploy.image import SYSTEM_PATH, can_mount
 from tests.deploy.installed import run
 from tests.deploy.workstation import kill_tree
 from tests.shape.source import ROOT
+from tests.support.forked import forget_forkers
 from tests.support.waiting import block_until
 
 PROGRAMS = ("systemd-nspawn", "journalctl", "debootstrap", "ip", "nsenter", "ssh")
@@ -95,8 +96,10 @@ def private_network() -> Iterator[None]:
                 f"link set {BRIDGE} up",
             ):
                 run("ip", *command.split(), cwd=ROOT)
+            forget_forkers()
             yield
         finally:
+            forget_forkers()
             assert libc.setns(former.fileno(), CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
 
 

@@ -53,6 +53,11 @@ def _forker(program: str, packages: str = "") -> socket.socket:
     return ours
 
 
+def forget_forkers() -> None:
+    """Fork from new processes from now on, which inherit this thread's network namespace."""
+    _forker.cache_clear()
+
+
 class Forked:
     """A process that runs, with as much of `subprocess.Popen` as tests use.
 

@@ -113,7 +113,8 @@ def fastapi(site: Site) -> Iterator[None]:
 def relay(site: Site) -> Iterator[None]:
     """The browser guide's relay, with one response that stays open."""
     (site.folder / "accounts.py").write_text("def current_user():\n    return 'ada'\n")
-    url = f"{site.asgi('relay', 'howto/browser')}/notifications"
+    site.copy("howto/browser", "page_user.py")
+    url = f"{site.asgi('relay', 'howto/browser')}/notifications?user=ada"
     site.programs[0].prints("Uvicorn running")
     stream = httpx.stream("GET", url, timeout=PATIENCE_SECONDS, trust_env=False)
     lines = site.stack.enter_context(stream).iter_lines()

@@ -100,8 +100,12 @@ class Target:
         """Open a WebSocket, without a word so far."""
         reader, writer = await self.connect()
         writer.write(upgrade(subprotocol))
-        async with asyncio.timeout(ANSWER_SECONDS):
-            await reader.readuntil(b"\r\n\r\n")
+        try:
+            async with asyncio.timeout(ANSWER_SECONDS):
+                await reader.readuntil(b"\r\n\r\n")
+        except BaseException:
+            writer.transport.abort()
+            raise
         return reader, writer
 
 
