@@ -2,8 +2,8 @@
 
 import itertools
 import shutil
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Generator, Iterator
+from contextlib import closing, suppress
 
 import httpx
 
@@ -111,16 +111,28 @@ def fastapi(site: Site) -> Iterator[None]:
 
 
 def relay(site: Site) -> Iterator[None]:
-    """The browser guide's relay, with one response that stays open."""
+    """The browser guide's relay, with a page that reconnects whenever a response ends."""
     (site.folder / "accounts.py").write_text("def current_user():\n    return 'ada'\n")
     site.copy("howto/browser", "page_user.py")
     url = f"{site.asgi('relay', 'howto/browser')}/notifications?user=ada"
     site.programs[0].prints("Uvicorn running")
-    stream = httpx.stream("GET", url, timeout=PATIENCE_SECONDS, trust_env=False)
-    lines = site.stack.enter_context(stream).iter_lines()
+
+    def received() -> Generator[str, None, None]:
+        after = "0"
+        while True:
+            with httpx.stream(
+                "GET", f"{url}&after={after}", timeout=PATIENCE_SECONDS, trust_env=False
+            ) as response:
+                for line in response.raise_for_status().iter_lines():
+                    if line.startswith("id: "):
+                        after = line.removeprefix("id: ")
+                    elif line.startswith("data: "):
+                        yield line
+
+    lines = site.stack.enter_context(closing(received()))
     for step in itertools.count():
         site.client.topics.publish(user_topic("users.{user}", "app:ada"), f"news-{step}")
-        assert any(f"news-{step}" in line for line in lines)
+        assert next(lines) == f'data: "news-{step}"'
         yield
 
 
