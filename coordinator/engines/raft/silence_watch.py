@@ -60,6 +60,7 @@ class SilenceWatch:
         members = membership.configured(core.configuration)
         others = {member: self._heard_ms.get(member, 0) for member in members}
         others.pop(core.id, None)
+        self._reported = {one: self._reported[one] for one in others if one in self._reported}
         silent = {
             member: heard_ms
             for member, heard_ms in others.items()
