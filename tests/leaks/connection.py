@@ -10,7 +10,7 @@ from typing import Any
 
 from websockets.asyncio.client import ClientConnection, connect
 
-from coordinator_sdk.errors import error_from_wire
+from coordinator_sdk.errors import NotApplied, error_from_wire
 from coordinator_sdk.protocol.auth import Login, Reauthenticate
 from coordinator_sdk.protocol.cluster import CLIENT_FEATURES, Hello
 from coordinator_sdk.protocol.codec import MSGPACK
@@ -46,7 +46,13 @@ class RawConnection:
 
     async def call(self, request: Any) -> Any:
         """Perform an operation, and return its result."""
-        return await self._result(self.send(request), request)
+        while True:
+            try:
+                return await self._result(self.send(request), request)
+            except NotApplied as error:
+                # Unlike the SDK, this client runs ahead of a slow change, such as a new password.
+                if error.details.get("limit") != "in_flight":
+                    raise
 
     async def open(self, request: Any) -> int:
         """Perform an operation that may open a stream, and return the id of that stream."""
