@@ -195,7 +195,7 @@ def test_a_member_serves_the_manual_with_search(site: Path) -> None:
         tab.page.goto(f"{member.url}/manual")
         expect(tab.page).to_have_title("Manual - Coordinator")
         tab.page.get_by_role("button", name="Search").first.click()
-        tab.page.keyboard.type("lock")
+        tab.page.locator("input:focus").fill("lock")  # The field gets the focus after a moment.
         expect(tab.page.get_by_text(re.compile(r"\d+ results"))).to_be_visible(timeout=60_000)
         tab.page.keyboard.press("Enter")
         expect(tab.page.locator("h1").first).to_contain_text("Locks", timeout=60_000)
