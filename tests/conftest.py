@@ -20,6 +20,7 @@ from tests.support import forked
 pytest_plugins = [
     "tests.engines.contract.plugin",
     "tests.support.profile_plugin",
+    "tests.support.quick_collection",
     "tests.support.skips",
 ]
 
