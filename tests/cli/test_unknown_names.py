@@ -37,6 +37,12 @@ def test_a_misspelled_name_gets_a_hint_on_a_terminal(ctl: Ctl, noun: str, status
     assert "orders" not in piped.stdout + piped.stderr
 
 
+def test_a_misspelled_namespace_gets_a_hint(ctl: Ctl) -> None:
+    """Namespaces are listed without the read options that the other domains take."""
+    assert ctl.run("namespace", "add", "billing").returncode == 0
+    assert "'billing'" in ctl.on_terminal("namespace", "show", "biling").splitlines()[-1]
+
+
 def test_without_a_similar_name_the_hint_names_the_listing(ctl: Ctl) -> None:
     """A prefix of a name that is in use is unknown, too."""
     assert "coordctl service ls" in ctl.on_terminal("service", "show", "o")
