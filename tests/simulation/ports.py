@@ -14,18 +14,19 @@ class Ports:
     """Answers probes, always well within their timeout.
 
     Attributes:
-        unanswered: How many probes of each registration, by its version, ended without an answer.
-            That happens if the member that sends them is paused for longer than the timeout.
+        unanswered: How many probes ended without an answer, by instance name and port. That
+            happens if the member that sends them is paused for longer than the timeout. The key
+            has no version, because a new registration at the same port keeps the last result.
     """
 
     def __init__(self) -> None:
-        self.unanswered: Counter[str] = Counter()
+        self.unanswered: Counter[tuple[str, int]] = Counter()
 
     async def ask(self, instance: Instance, options: object) -> str:
         """Find out whether an instance works."""
-        self.unanswered[instance.version] += 1
+        self.unanswered[instance.instance, instance.port] += 1
         await asyncio.sleep(0.02)
-        self.unanswered[instance.version] -= 1
+        self.unanswered[instance.instance, instance.port] -= 1
         return trouble_at(instance.port)
 
 

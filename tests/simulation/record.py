@@ -102,7 +102,7 @@ class Record:
     latch_waits: list[LatchWait] = field(default_factory=list)
     acknowledged: set[tuple[str, str, int]] = field(default_factory=set)
     forgotten_runs: set[tuple[str, int]] = field(default_factory=set)
-    unanswered_probes: Counter[str] = field(default_factory=Counter)
+    unanswered_probes: Counter[tuple[str, int]] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     altered: dict[int, None] = field(default_factory=dict)

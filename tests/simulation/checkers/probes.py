@@ -30,7 +30,8 @@ def check_probes(record: Record) -> list[str]:
             before = instances.pop(key, None)
             if event.kv.version:
                 now = instances[key] = instance_view(event.kv)
-                if record.unanswered_probes[now.version] and any(map(_timed_out, (before, now))):
+                was_unanswered = record.unanswered_probes[now.instance, now.port]
+                if was_unanswered and any(map(_timed_out, (before, now))):
                     continue  # The member was paused, which says nothing about the port.
                 if complaint := _complaint(before, now):
                     found.append(f"revision {revision.number}: {now.instance} {complaint}")
