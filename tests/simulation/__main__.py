@@ -21,7 +21,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -38,6 +38,9 @@ REPLAY_EVERY = 20
 HASH_SEEDS = ("1", "4242")
 SEEDS_MANY = 500
 """From so many seeds on the floors hold in full."""
+SEEDS_PER_PROCESS = 25
+"""Worker processes are replaced, because Python cannot free a member that was killed with requests
+in flight: those are hidden from the garbage collector, for speed."""
 SECONDS_MAX = 3.0
 """CPU time that a seed may take on average."""
 SHARED_LOG_PAGE = PAGE.parent / "sharedlog" / "README.md"
@@ -94,14 +97,13 @@ def digest_under(seed: int, hash_seed: str, profile: Profile = AS_DRAWN) -> str:
     return output.splitlines()[0].rpartition(" ")[2] if output else ""
 
 
-def play(seeds: Iterable[int], jobs: int, profile: Profile = AS_DRAWN) -> Iterator[Result]:
+def play(seeds: Sequence[int], jobs: int, profile: Profile = AS_DRAWN) -> Iterator[Result]:
     """Play seeds, in order."""
     simulated = partial(simulate, profile=profile)
-    if jobs <= 1:
-        yield from map(simulated, seeds)
-        return
-    with ProcessPoolExecutor(jobs) as pool:
-        yield from pool.map(simulated, seeds)
+    batch = jobs * SEEDS_PER_PROCESS
+    for first in range(0, len(seeds), batch):
+        with ProcessPoolExecutor(jobs) as pool:
+            yield from pool.map(simulated, seeds[first : first + batch])
 
 
 def main(argv: list[str]) -> int:
