@@ -132,6 +132,8 @@ class SdkShare(Share):
         counts = self.counts.copy()
         for program in self.programs.values():
             client, session = program.client, program.registered_in()
+            # An instance stays registered while its client moves to another member.
+            counts["registered"] += session is not None
             if not client.connected:
                 continue
             counts["connected"] += 1
@@ -139,7 +141,6 @@ class SdkShare(Share):
             standby = getattr(client._link, "standby", None)
             counts["standbys"] += standby is not None and standby.endpoint is not None
             if session is not None:
-                counts["registered"] += 1
                 counts["renewed"] += session._renewal.deadline > self._marked.get(session, 0.0)
         return counts
 
