@@ -10,6 +10,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
+from tests.compat.applications import isolated
 from tests.compat.applications.checks import Checks
 from tests.compat.applications.members import StaticCluster
 
@@ -64,7 +65,9 @@ class Application:
 
 async def printed_version(program: Path, *arguments: str, **environment: str) -> str:
     """Give the first number with dots that a program prints."""
-    status, printed = await command(program, *arguments, folder=None, **environment)
+    # Even for this, rabbitmqctl starts a daemon, which must end with the command.
+    words = isolated.isolated(isolated.__name__, str(program), *arguments)
+    status, printed = await command(*words, folder=Path(__file__).parents[3], **environment)
     found = re.search(r"\d+(\.\d+)+", printed)
     assert status == 0, printed
     assert found, f"{program} tells no release: {printed}"

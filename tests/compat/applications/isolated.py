@@ -2,7 +2,7 @@
 
 Programs made for etcd insist on its port and take others that are fixed, and PostgreSQL refuses to
 run as root. Inside, all ports are free, whoever calls is a plain user, and every process ends with
-who started all of it.
+who started all of it. As a script, this module runs the program that its arguments name.
 """
 
 from __future__ import annotations
@@ -62,3 +62,8 @@ def enter() -> None:
         ended, status = os.wait()
         if ended == child:
             sys.exit(os.waitstatus_to_exitcode(status) and 1)
+
+
+if __name__ == "__main__":
+    enter()
+    os.execv(sys.argv[1], sys.argv[1:])
