@@ -26,21 +26,21 @@ def forget_progress(self: LeaderClock) -> None:
 
 
 def trust_the_wall_clock(self: LeaderClock) -> None:
-    """A new leader measures the age of the first timers by the cluster's clock."""
+    """After each count of time, the leader measures the first timers by the cluster's clock."""
     for key, record in self.machine.timers.records.items():
         if self.machine.clock_ms > EPOCH_MS + record.duration_ms * 10:
             self._timers.set((key, record.generation), self._now_ms)
-    _RESUME_TIMERS(self)
+    _ADVANCED(self)
 
 
-_RESUME_TIMERS = LeaderClock._resume_timers
+_ADVANCED = LeaderClock.advanced
 
 
 @pytest.mark.parametrize(
     ("owner", "name", "mistake", "violation"),
     [
         (LeaderClock, "_resume_timers", forget_progress, "has not ended"),
-        pytest.param(LeaderClock, "_resume_timers", trust_the_wall_clock, "early", marks=NIGHTLY),
+        pytest.param(LeaderClock, "advanced", trust_the_wall_clock, "early", marks=NIGHTLY),
         pytest.param(Housekeeping, "target", lambda *_: 0, "not been compacted", marks=NIGHTLY),
     ],
     ids=["forget progress", "trust the wall clock", "keep all history"],

@@ -17,6 +17,7 @@ from coordinator.domains.topics import deletion, message_ids
 from coordinator.domains.topics import model as topics
 from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.node.node import Node
+from coordinator.node.persistence import SAVE_SECONDS
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.jobs import JobFinish, JobStart
 from coordinator_sdk.protocol.kv import Put
@@ -173,6 +174,9 @@ class Year(Run):
         """Restart the members in turn; all at once after a power cut, or with wrong clocks."""
         hosts = self.cluster.hosts
         wrong_ms, is_power_cut = self.rng.choice(WRONG_CLOCKS_MS), self.rng.random() < 0.2
+        if is_power_cut:
+            # Days are skipped so quickly that the database's delayed write would lag by several.
+            await asyncio.sleep(2 * SAVE_SECONDS)
         for group in [hosts] if wrong_ms or is_power_cut else [[host] for host in hosts]:
             for host in group:
                 if is_power_cut:
