@@ -1,6 +1,6 @@
 """`make test` avoids importing only those files that cannot have a quick test."""
 
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.support.quick_collection import QUICK, pytest_ignore_collect
 def is_ignored(folder, source, markexpr=QUICK, name="test_example.py"):
     path = folder / name
     path.write_text(source)
-    return pytest_ignore_collect(path, SimpleNamespace(getoption={"markexpr": markexpr}.get))
+    return pytest_ignore_collect(path, Mock(getoption={"markexpr": markexpr}.get))
 
 
 @pytest.mark.parametrize(
