@@ -17,9 +17,9 @@ from pathlib import Path
 import httpx
 
 from coordinator_sdk.testing import free_port
+from tests.bench.peers.servers import FOLDER, etcd_program
 from tests.bench.report import ROOT
 from tests.compat.consul.servers import started, unpacked
-from tests.compat.etcd import PYPI, etcd_program
 from tests.drill.availability import name_servers
 from tests.drill.availability.links import Network
 from tests.support import slow_disk
@@ -54,13 +54,17 @@ def url_of(port: int) -> str:
 def server_command(system: str) -> list[str]:
     """Return the command that starts a member."""
     if system == "etcd":
-        return [str(etcd_program(ROOT, PYPI))]
+        return list(etcd_program(FOLDER).command)
     return [sys.executable, "-m", "coordinator", "serve"]
 
 
-def etcd_version() -> str:
-    """Return the release of etcd that is compared."""
-    return subprocess.check_output([*server_command("etcd"), "--version"], text=True).split()[2]
+def fetch_etcd() -> str:
+    """Fetch the etcd that the benchmarks use, unless it is present, and return its version."""
+    if etcd_program(FOLDER).missing:
+        subprocess.run(["sh", ROOT / "tools" / "bench_peers.sh", FOLDER, "etcd"], check=True)
+    if etcd_program(FOLDER).missing:
+        raise SystemExit("etcd is missing: set BENCH_ETCD, or pass --systems coordinator")
+    return etcd_program(FOLDER).version()
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from typing import Any
 
 import psutil
 
-from tests.drill.availability.cluster import Cluster, etcd_version
+from tests.drill.availability.cluster import Cluster, fetch_etcd
 from tests.drill.availability.results import (
     COMPARED_FAULTS,
     FAULT_SECONDS,
@@ -46,7 +46,7 @@ async def availability(
     systems: Sequence[str] = SYSTEMS,
 ) -> dict[str, Any]:
     """Measure lost locks and gaps in service. This must run in a `FirewalledLoop`."""
-    version = etcd_version() if "etcd" in systems else None
+    version = fetch_etcd() if "etcd" in systems else None
     clusters = [Cluster(system, distance) for distance in round_trips for system in systems]
     started = {cluster: asyncio.Event() for cluster in clusters}
     measurements: list[Row] = []
