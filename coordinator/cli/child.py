@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.cli.command import STOPPING_SIGNALS, ignored_at_start
 from coordinator.cli.errors import CommandError
-from coordinator.cli.hangup import is_in_foreground
 from coordinator.cli.output import notify
 from coordinator.cli.process_tree import POLL_SECONDS, ProcessTree
 from coordinator.cli.values import seconds
@@ -34,6 +33,10 @@ SCAN_SECONDS = 0.5
 SAME_STOP_SECONDS = 0.25
 """How long after ending a script the same stop request may take to reach coordctl."""
 KEYBOARD_SIGNALS = (signal.SIGINT, signal.SIGQUIT)
+GROUP_SIGNALS = (*STOPPING_SIGNALS, signal.SIGQUIT)
+"""The signals that a shell or a terminal sends to a whole job."""
+SERVER_SIGNALS = (signal.SIGHUP, signal.SIGQUIT)
+"""The signals on which a server reloads or stops its workers itself."""
 SERVER_KILL_AFTER_SECONDS = 30.0
 """How long a registered server has between SIGTERM and SIGKILL if coordctl ends before it."""
 
@@ -105,22 +108,11 @@ async def spawn(
         raise CommandError(f"{command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
 
 
-def _is_interactive() -> bool:
-    """Tell whether coordctl reads a terminal, or is in a pipeline that was typed at one."""
-    if sys.stdin is not None and sys.stdin.isatty():
-        return True
-    try:
-        # Only an interactive shell gives the terminal to a process group other than its own.
-        return is_in_foreground() and os.getpgid(os.getppid()) != os.getpgrp()
-    except OSError:
-        return False
-
-
 class Child:
     """A child process that runs the user's command.
 
-    It runs in its own process group, so that signals also reach its children. In interactive use
-    it stays in coordctl's group, where it can read the terminal and gets the keyboard's signals.
+    It runs in its own process group, so that signals also reach its children. If its input is a
+    terminal, it stays in coordctl's group, where it can read that and gets the keyboard's signals.
     """
 
     def __init__(self, process: asyncio.subprocess.Process, has_group: bool) -> None:
@@ -143,7 +135,7 @@ class Child:
         Raises:
             CommandError: It cannot be started.
         """
-        has_group = "stdin" in pipes or not _is_interactive()
+        has_group = "stdin" in pipes or sys.stdin is None or not sys.stdin.isatty()
         process = await spawn(command, environment, process_group=0 if has_group else None, **pipes)
         return cls(process, has_group)
 
@@ -235,7 +227,7 @@ class Child:
             return  # The terminal has sent it.
         self.was_signalled = True
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            if self._has_group and number in STOPPING_SIGNALS and not only_to_child:
+            if self._has_group and number in GROUP_SIGNALS and not only_to_child:
                 self._sent_to_group.add(number)
                 os.killpg(self._process.pid, number)
             elif number == signal.SIGTERM:
@@ -286,7 +278,7 @@ class Child:
         Args:
             signals: The source of the signals.
             before_stop: For a server: awaited before SIGTERM is forwarded; further SIGTERMs are
-                ignored meanwhile. A server reloads on SIGHUP, which therefore spares its workers.
+                ignored meanwhile. `SERVER_SIGNALS` spare its workers.
             grace: Seconds for which a first SIGTERM is withheld; further signals are not.
         """
         queue = signals.catch_for_child()
@@ -307,14 +299,13 @@ class Child:
                 elif number == signal.SIGTERM and grace and withheld is None:
                     withheld = asyncio.get_running_loop().call_later(grace, self.send, number)
                 elif self._process.pid in self._tree.running():
-                    is_reload = number == signal.SIGHUP and before_stop is not None
-                    self.send(number, only_to_child=is_reload)
+                    is_for_server = number in SERVER_SIGNALS and before_stop is not None
+                    self.send(number, only_to_child=is_for_server)
                 else:  # It was sent to all processes, and a second one might abort their cleanup.
                     self._note_signal(number)
-            has_hung_up = signal.SIGHUP in received and exited.result() == -signal.SIGHUP
-            if has_hung_up and signal.SIGHUP not in self._sent_to_group:
-                self.send(signal.SIGHUP)  # The child did not take it for a reload.
-            signals.ctrl_c_ended_child = not self._has_group and exited.result() == -signal.SIGINT
+            ended_by = -exited.result()
+            if ended_by in SERVER_SIGNALS and ended_by in received - self._sent_to_group:
+                self.send(ended_by)  # The child did not handle it for its workers.
             return await self._wait_after_exit(queue, received, before_stop)
         finally:
             exited.cancel()

@@ -352,12 +352,10 @@ class Signals:
 
     Attributes:
         number: The last signal received, or 0.
-        ctrl_c_ended_child: Whether SIGINT has ended a child command that shares the terminal.
     """
 
     def __init__(self) -> None:
         self.number = 0
-        self.ctrl_c_ended_child = False
         self._task: asyncio.Task[Any] | None = None
         self._caught: asyncio.Queue[int] | None = None
         self._drain: Callable[[], Awaitable[None]] | None = None

@@ -126,7 +126,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         context = context_of(parsed)
         ignored_flags.warn(context)
         context.prepare()
-        status = asyncio.run(_perform(context)) or 0
+        return asyncio.run(_perform(context)) or 0
     except CommandError as error:
         if context and isinstance(error, UsageError):
             usage_line = context.flags.usage_line
@@ -143,9 +143,6 @@ def main(argv: Sequence[str] | None = None) -> int:
         return _exit_by_signal(signal.SIGPIPE)
     except (KeyboardInterrupt, asyncio.CancelledError):
         return _exit_by_signal(context.signals.number if context else signal.SIGINT)
-    if context.signals.ctrl_c_ended_child and context.signals.number == signal.SIGINT:
-        return _exit_by_signal(signal.SIGINT)  # After an exit code, a shell script would continue.
-    return status
 
 
 def _check_environment() -> None:

@@ -189,11 +189,25 @@ ROWS = {
     "terminal-loss": Row("step launches; exit", lose_lock, 143, "SIGTERM", "{}", on_terminal=True),
     "terminal-sigkill": Row("step launches; exit", kill_job, 137, line="{}", on_terminal=True),
     "terminal-pipeline": Row(
-        "trap : QUIT; read piped && stty </dev/tty sane && step && echo $piped",
+        "trap : QUIT; read piped && step && echo $piped",
         key("\x1c"),
         0,
         "SIGQUIT",
         "echo data | {} | (trap '' QUIT; grep -q data)",
+        on_terminal=True,
+    ),
+    "terminal-pipeline-ctrl-c": Row(
+        "trap : INT; step; exit 3", key("\x03"), 3, "SIGINT", "echo | {}", on_terminal=True
+    ),
+    "terminal-pipeline-sigint": Row(
+        "exec step", to_process(SIGINT), 0, "SIGINT", "echo | {}", on_terminal=True
+    ),
+    "terminal-prompt-in-an-inner-pipeline": Row(
+        "trap : QUIT; echo | stty </dev/tty sane && step",
+        key("\x1c"),
+        0,
+        "SIGQUIT",
+        "{}",
         on_terminal=True,
     ),
 }
@@ -301,12 +315,15 @@ def test_sighup_spares_the_workers_of_a_server_that_reloads(
     assert (tmp_path / "step.SIGHUP").exists() != reloads
 
 
-@pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "coordctl"])
-def test_ctrl_c_also_stops_the_calling_script(ctl: Ctl, tmp_path: Path, is_alone: bool) -> None:
-    """bash continues after a command that exits with 130, but not after one that SIGINT ends."""
-    (tmp_path / "outer").write_text('"$@"\ntouch continued\n')
-    row = Row("echo $$ >step-pid; exec sleep 120", key("\x03"), 130, "", "bash outer {}", True)
-    with started(row, ctl, tmp_path, None if is_alone else uuid4().hex) as job:
+def test_ctrl_c_gives_the_caller_exit_code_130(ctl: Ctl, tmp_path: Path) -> None:
+    """Unlike a shell's ``$?``, `subprocess` tells that code from an end by SIGINT."""
+    (tmp_path / "caller.py").write_text(
+        "import pathlib, signal, subprocess, sys\n"
+        "signal.signal(signal.SIGINT, lambda *_: None)\n"
+        "pathlib.Path('code').write_text(str(subprocess.call(sys.argv[1:])))\n"
+    )
+    line = f"{shlex.quote(sys.executable)} -IS caller.py {{}}"
+    row = Row("echo $$ >step-pid; exec sleep 120", key("\x03"), 130, line=line, on_terminal=True)
+    with started(row, ctl, tmp_path, uuid4().hex) as job:
         row.action(job)
-        assert job.status() == row.status
-    assert not (tmp_path / "continued").exists()
+        assert int(job.read("code")) == row.status
