@@ -7,7 +7,8 @@ So if the hint is lost, and the address has a connection for another name, a req
 new one:
 
 - An HTTP/1.1 connection is closed when a request refuses it, and the request is tried again.
-- An HTTP/2 connection stays open, so the request fails.
+- An HTTP/2 connection stays open, so the request fails, unless the connection's certificate is
+  valid for its name too. HTTP/2 allows that reuse (RFC 9113, section 9.1.1).
 """
 
 from __future__ import annotations
@@ -52,6 +53,17 @@ class _Connection:
         socket = stream.get_extra_info("socket")
         return socket is None or socket.fileno() != -1
 
+    def is_valid_for(self, name: str) -> bool:
+        """Tell whether a handshake for a name would have accepted this connection's certificate."""
+        stream = self._stream()
+        tls = None if stream is None else stream.get_extra_info("ssl_object")
+        if tls is None:
+            return False
+        if not tls.context.check_hostname:
+            return True
+        names = tls.getpeercert().get("subjectAltName", ())
+        return any(kind == "DNS" and value.lower() == name for kind, value in names)
+
 
 _connections_of: weakref.WeakKeyDictionary[object, set[_Connection]] = weakref.WeakKeyDictionary()
 """By transport, because several transports of the SDK may wrap the same one."""
@@ -66,7 +78,7 @@ class _Check:
 
     Attributes:
         conflict: The connection for another name, if the attempt was refused because of one.
-        is_http2: Whether the refused connection uses HTTP/2.
+        is_http2: Whether the offered connection uses HTTP/2.
     """
 
     def __init__(self, request: httpx.Request, connections: set[_Connection]) -> None:
@@ -98,10 +110,10 @@ class _Check:
             self._opened = _Connection(self._request, info["return_value"])
             self._connections.add(self._opened)
         elif event.endswith(".send_request_headers.started"):
+            self.is_http2 = event.startswith("http2.")
             is_tunnel = info["request"].method == b"CONNECT"  # It precedes the handshake.
             self.conflict = None if is_tunnel else self._find_conflict(info["request"])
             if self.conflict is not None:
-                self.is_http2 = event.startswith("http2.")
                 raise _Refused
         return None if self._own_trace is None else self._own_trace(event, info)
 
@@ -122,11 +134,13 @@ class _Check:
         candidates = [each for each in candidates if each.is_open()]
         if has_pool_hint(core_request) and any(each.name == name for each in candidates):
             return None
+        if self.is_http2:
+            candidates = [each for each in candidates if not each.is_valid_for(name)]
         return next((each for each in candidates if each.name != name), None)
 
 
 class GuardedPool(httpx.BaseTransport, httpx.AsyncBaseTransport):
-    """Sends requests through an application's transport, but never over another name's connection.
+    """Sends requests through an application's transport, over connections valid for their name.
 
     Args:
         transport: The synchronous or asynchronous transport.

@@ -103,27 +103,39 @@ def test_transports_that_share_an_inner_one_keep_names_apart(site, client, monke
             second.get("https://absent/", timeout=20)
 
 
-def test_a_request_fails_rather_than_take_the_http2_connection_of_another_name(site, client):
-    class Multiplexing(httpx.BaseTransport):
-        """Offers its first connection to every request, and never closes it."""
+class Multiplexing(httpx.BaseTransport):
+    """Offers its first connection to every request as HTTP/2, and never closes it."""
 
-        inner, response = site.inner(), None
+    def __init__(self, inner):
+        self.inner, self.response = inner, None
 
-        def handle_request(self, request):
-            if self.response is not None:
-                event = "http2.send_request_headers.started"
-                request.extensions["trace"](event, {"request": request})
-                pytest.fail("the request was written to the connection of another name")
-            self.response = self.inner.handle_request(request)
-            return self.response
+    def handle_request(self, request):
+        if self.response is not None:
+            request.extensions["trace"]("http2.send_request_headers.started", {"request": request})
+            return httpx.Response(200, text="reused")
+        self.response = self.inner.handle_request(request)
+        return self.response
 
-        def close(self):
-            self.inner.close()
+    def close(self):
+        self.inner.close()
 
-    with httpx.Client(transport=site.transport(client, Multiplexing()), timeout=20) as http:
+
+def test_an_http2_connection_serves_only_the_names_in_its_certificate(site, client):
+    transport = site.transport(client, Multiplexing(site.inner()))
+    with httpx.Client(transport=transport, timeout=20) as http:
         assert http.get("https://web/").text == "a"
+        assert http.get("https://billing/").text == "reused"
         with pytest.raises(httpx.ConnectError, match="verified for another service"):
-            http.get("https://billing/")
+            http.get("https://absent/")
+
+
+def test_an_http2_connection_serves_any_name_if_the_application_checks_none(site, client):
+    context = ssl.create_default_context(cafile=site.authority.file)
+    context.check_hostname = False
+    transport = site.transport(client, Multiplexing(httpx.HTTPTransport(verify=context)))
+    with httpx.Client(transport=transport, timeout=20) as http:
+        assert http.get("https://web/").text == "a"
+        assert http.get("https://absent/").text == "reused"
 
 
 def test_surplus_and_idle_pools_are_closed_unless_a_response_is_open(site, client, monkeypatch):
