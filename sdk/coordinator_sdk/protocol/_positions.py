@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+LAST_REPEATED_MAX = 50
+"""Most topics of a start with the last messages, above which their end is announced. A client that
+sends only some of its positions would otherwise get the rest again after a reconnect."""
+
 
 def progress_key(pattern: str) -> str:
     """Return the name in `TopicSubscribe.after` of a revision up to which nothing was missed.

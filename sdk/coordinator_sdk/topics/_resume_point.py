@@ -20,6 +20,9 @@ no topic can have:
                           causes a message to be skipped, so it stays harmless if the program
                           edits or merges its positions.
 ========================  =================================================================
+
+Programs iterate over their positions, so these entries appear only after topics were deleted.
+A filter causes progress reports all the time, so its progress is saved only if ``after`` has it.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from ..protocol import topics
-from ..protocol._positions import progress_key
+from ..protocol._positions import LAST_REPEATED_MAX, progress_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -63,6 +66,8 @@ class ResumePoint:
         self._pruned_revision = self.positions.pop(self._pruned_key, 0)
         """A revision that covers the positions that were pruned; 0 if none were."""
         self._progress_key = progress_key(body.pattern)
+        self._saves_progress = self._progress_key in self.positions
+        """Whether the positions to save include the progress."""
         self._saved_progress = self.positions.pop(self._progress_key, 0)
         """The seen revision of an earlier run; 0 if it saved none."""
         self._is_ahead_of_positions = False
@@ -90,6 +95,9 @@ class ResumePoint:
         else:
             seen = item.revision
             self._is_ahead_of_positions = True
+            ends_last = self.awaits_last_messages and len(self.positions) > LAST_REPEATED_MAX
+            are_topics_forgotten = not (self._body.headers or ends_last)
+            self._saves_progress |= are_topics_forgotten
         if seen <= self.seen_revision or seen < self._start_revision():
             return False
         self.seen_revision = seen
@@ -141,7 +149,7 @@ class ResumePoint:
             saved[message.topic] = message.sequence - 1
         if self._pruned_revision:
             saved[self._pruned_key] = max(self._pruned_revision, self.seen_revision)
-        if self._saved_progress or (self._is_ahead_of_positions and self.seen_revision):
+        if self._saves_progress or self._pruned_revision:
             progress = max(self._saved_progress, self.seen_revision)
             saved[self._progress_key] = (
                 min(progress, unread[0].revision - 1) if unread else progress

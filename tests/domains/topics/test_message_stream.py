@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from coordinator.domains.topics.replay import LAST_REPEATED_MAX
+from coordinator_sdk.protocol._positions import LAST_REPEATED_MAX
 from coordinator_sdk.protocol.topics import (
     RESUMING,
     Retention,
@@ -171,3 +171,30 @@ async def test_positions_of_deleted_topics_are_replaced_by_a_revision(
         {"a": 1, "b": 1, "c": 1, "progress of >": 7},
         {"a": 1, "c": 1, "revision of >": 8, "progress of >": 8},
     ]
+
+
+@pytest.mark.parametrize("options", [{"start": "last"}, {"headers": {"kind": "x"}}])
+def test_positions_name_only_topics_while_none_is_deleted(options: dict[str, Any]) -> None:
+    """Both subscriptions are sent progress reports, and programs iterate over their positions."""
+    bench = Bench()
+    names = {f"t{number}" for number in range(LAST_REPEATED_MAX + 1)}
+    for name in sorted(names):
+        bench.publish(name)
+    subscriber = Subscriber(bench, **{"start": "earliest", **options})
+    subscriber.receive()
+    assert subscriber.stream.point.seen_revision
+    assert subscriber.stream.point.to_save().keys() <= names
+
+
+def test_a_request_for_the_progress_survives_a_run_that_receives_nothing() -> None:
+    after = {"progress of a": 0}
+    stream = MessageStream(TopicSubscribe(NS, "a", after=after, headers={"kind": "x"}), credit=1)
+    assert stream.point.to_save() == after
+    assert not stream.request().after
+
+
+def test_the_first_progress_after_few_last_messages_is_saved() -> None:
+    stream = MessageStream(TopicSubscribe(NS, "a", start="last", position=5), credit=10)
+    receive(stream, 1, 10)
+    deliver(stream, TopicMessages([], 9))
+    assert stream.point.to_save() == {"a": 1, "progress of a": 9}

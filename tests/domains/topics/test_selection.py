@@ -166,7 +166,8 @@ def test_a_few_filtered_out_messages_are_not_a_gap(
 ) -> None:
     """A reconnect or a later run gets a gap only if a message was removed unexamined."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
-    reader = Reader(bench, pattern, headers={"kind": "x"})
+    after = {f"progress of {pattern}": 0} if is_saved else {}
+    reader = Reader(bench, pattern, headers={"kind": "x"}, after=after)
     bench.settle()
     publish(bench)
     bench.settle()
