@@ -1,7 +1,8 @@
 """``python -m tests.bench.fleet [PART...] [--check]``: measure fleets of thousands of clients.
 
-Each part writes bench-results/fleet-PART.json. A complete run also writes the figures in
-docs/howto/sizing.md and docs/performance.md.
+Each part writes bench-results/fleet-PART.json. At full size, `consul` also writes its table in
+tests/bench/peers/README.md. `scale` and `failure` write their figures in docs/howto/sizing.md and
+docs/performance.md if they run together.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ async def measure(part: str, scratch: Path, arguments: argparse.Namespace) -> di
 
 
 def main(argv: list[str]) -> int:
-    """Measure, print, and rewrite the pages in a complete run."""
+    """Measure, print, and rewrite the pages."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.fleet", description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"of {PARTS}; all by default")
     parser.add_argument("--check", action="store_true", help="exit 1 if a goal is missed")
@@ -92,7 +93,7 @@ def main(argv: list[str]) -> int:
         (RESULTS / f"fleet-{part}.json").write_text(json.dumps(result, indent=2) + "\n")
         for page, text in parts_of(part, result):
             print(text, flush=True)
-            if arguments.divide == 1 and set(parts) == set(PARTS):
+            if arguments.divide == 1 and (part == "consul" or {"scale", "failure"} <= set(parts)):
                 page.write_text(replaced(page.read_text(), text))
         missed += missed_goals(part, result)
     for goal in missed:

@@ -12,6 +12,7 @@ from tests.bench.report import ROOT, number
 
 SIZING = ROOT / "docs" / "howto" / "sizing.md"
 PERFORMANCE = ROOT / "docs" / "performance.md"
+DETAILS = ROOT / "tests" / "bench" / "peers" / "README.md"
 BUSY_MAX = 0.5
 """The share of a core that a member may use in ordinary times."""
 GROWTH = 10
@@ -107,10 +108,10 @@ def consul(result: Result) -> str:
         (f"Time until {result['watchers']:,} watchers see a change, median", "median_ms", " ms"),
         (f"The same, slowest of {ROUNDS}", "slowest_ms", " ms"),
     )
-    lines = _table("Three servers", "Coordinator", f"Consul {result['version']}")
+    lines = _table("Three servers", "Coordinator", f"Consul {result['version']} (an old release)")
     for title, figure, unit in rows:
         lines.append(_line(title, *(number(result[s][figure]) + unit for s in ("ours", "peer"))))
-    return _part("fleet and Consul", *lines)
+    return _part("fleet and Consul", *lines, *_conditions(result))
 
 
 def failure(result: Result) -> str:
@@ -133,7 +134,7 @@ def parts_of(name: str, result: Result) -> list[tuple[Path, str]]:
     """Return what one part of the benchmark writes, and into which page."""
     writers = {
         "scale": [(SIZING, sizing), (PERFORMANCE, delivery)],
-        "consul": [(PERFORMANCE, consul)],
+        "consul": [(DETAILS, consul)],
         "failure": [(SIZING, failure)],
     }
     return [(page, write(result)) for page, write in writers[name]]

@@ -57,7 +57,6 @@ class Compared:
         workload: Its name in the client programs.
         members: The size of the cluster.
         client: The program that loads every system; by default each has its own.
-        is_fresh: Whether each round needs new servers, because the workload leaves state behind.
         placement: Set if the members use TLS, a login and delayed links.
     """
 
@@ -68,13 +67,17 @@ class Compared:
     workload: str
     members: int = 1
     client: str = ""
-    is_fresh: bool = False
     placement: Placement | None = None
 
     @property
     def is_time(self) -> bool:
         """Whether a lower figure is better."""
         return self.figure.endswith("_ms")
+
+    @property
+    def work(self) -> Compared:
+        """The row without its presentation; equal for rows that are measured together."""
+        return replace(self, title="", figure="", unit="")
 
     def program(self, contestant: str) -> tuple[str, str]:
         """Return the client module of a contestant, and the workload's name in it."""
@@ -95,13 +98,14 @@ def _on_three(name: str, *against: str) -> Compared:
     return replace(alone, title=f"{alone.title}; three members", against=against, members=3)
 
 
+NEAR_MS, FAR_MS = 2, 20
 SYNCED = ("etcd", "redis", "zookeeper")
 POLLING = (*SYNCED, "redis/impatient")
 SEMAPHORES = ("redis/list", "redis/sorted", "zookeeper")
 
 ZONES = {
     f"{workload}_{round_trip_ms}ms_{role}": Compared(
-        f"{title}; {round_trip_ms} ms, {role}",
+        f"{title}, at {member}" + f"; {FAR_MS} ms apart" * (round_trip_ms == FAR_MS),
         "p50_ms",
         "ms p50",
         ("etcd", LIMIT),
@@ -109,21 +113,16 @@ ZONES = {
         members=3,
         placement=Placement(round_trip_ms, role == "leader", commits),
     )
-    for round_trip_ms in (2, 20)
+    for round_trip_ms in (NEAR_MS, FAR_MS)
     for workload, title, commits in (
         ("lock", "lock and unlock", 2),
         ("handover", "lock hand-over", 1),
         ("register", "registration until a watcher sees it", 1),
+        ("discover", "linearizable discovery", 0),
         ("publish", "publish until delivery", 1),
     )
-    for role in ("leader", "follower")
+    for role, member in (("leader", "the leader"), ("follower", "a follower"))
 }
-ZONES["discover_20ms_follower"] = replace(
-    ZONES["register_20ms_follower"],
-    title="linearizable discovery; 20 ms, follower",
-    workload="discover",
-    placement=Placement(20, at_leader=False, commits=0),
-)
 ON_ONE: dict[str, Compared] = {
     "put_c1": Compared(
         "put, one caller", "p50_ms", "ms p50", (*SYNCED, "redis-everysec"), "put_c1"
@@ -142,14 +141,14 @@ ON_ONE: dict[str, Compared] = {
         "lock and unlock, one caller",
         "pairs_per_s",
         "pairs/s",
-        (*SYNCED, "redis-everysec"),
+        ("etcd", "zookeeper", "redis-everysec"),
         "lock_uncontended",
     ),
     "locks_c64": Compared(
         "lock and unlock, 64 callers on 64 locks",
         "pairs_per_s",
         "pairs/s",
-        ("etcd", "redis", "redis-everysec"),
+        ("etcd", "redis-everysec"),
         "locks_c64",
     ),
     "lock_handover": Compared(
@@ -188,9 +187,8 @@ ON_ONE: dict[str, Compared] = {
         "publish to subscriber, 64 publishers",
         "messages_per_s",
         "messages/s",
-        ("etcd", "redis", "redis/pipelined", "redis/streams"),
+        ("etcd", "redis", "redis/streams"),
         "pubsub",
-        is_fresh=True,
     ),
     **{
         f"workers_{workers}": Compared(
@@ -199,7 +197,6 @@ ON_ONE: dict[str, Compared] = {
             "messages/s",
             ("redis/one-by-one", "redis/batches"),
             f"workers_{workers}",
-            is_fresh=True,
         )
         for workers in (1, 10, 100)
     },
@@ -209,7 +206,6 @@ ON_ONE: dict[str, Compared] = {
         "runs/s",
         ("apscheduler",),
         "schedules_due",
-        is_fresh=True,
     ),
     "schedules_wait": Compared(
         "start delay with 100 schedules due",
@@ -217,8 +213,15 @@ ON_ONE: dict[str, Compared] = {
         "ms p50",
         ("apscheduler",),
         "schedules_due",
-        is_fresh=True,
     ),
+}
+REDIS = {
+    f"{name}_redis": replace(ON_ONE[name], against=(contestant,))
+    for name, contestant in (
+        ("lock_uncontended", "redis"),
+        ("locks_c64", "redis"),
+        ("pubsub", "redis/pipelined"),
+    )
 }
 ON_THREE = {
     "put_c1_on_three": _on_three("put_c1", "etcd", "zookeeper"),
@@ -245,19 +248,28 @@ NATIVE = {
     },
 }
 FAIRNESS = {
-    name: Compared(title, "slowest_ms", "ms", (), name, is_fresh=True)
+    name: Compared(title, "slowest_ms", "ms", (), name)
     for name, title in (
         ("slowest_lock", "slowest lock and unlock while another client requests 10,000 locks"),
         ("slowest_put", "slowest put while 10,000 callers queue for a semaphore"),
     )
 }
 FAILOVER = {
-    f"failover_{how}": Compared(
-        title, f"{how}_ms", "ms", ("etcd",), "failover", 3, "failover", is_fresh=True
-    )
+    f"failover_{how}": Compared(title, f"{how}_ms", "ms", ("etcd",), "failover", 3, "failover")
     for how, title in (
-        ("killed", "the leader is killed (`SIGKILL`)"),
-        ("frozen", "the leader stops responding (`SIGSTOP`)"),
+        ("killed", "gap in writes when the leader is killed"),
+        ("follower", "gap in writes when a follower freezes"),
+        ("frozen", "gap in writes when the leader freezes"),
+        ("new_client", "gap in writes when the leader freezes, without a standby"),
     )
 }
-COMPARED = ZONES | ON_ONE | ON_THREE | NATIVE | FAIRNESS | FAILOVER
+COMPARED = ZONES | FAILOVER | NATIVE | REDIS | ON_ONE | ON_THREE | FAIRNESS
+
+TABLES = {
+    "zones": [name for name in ZONES if f"_{NEAR_MS}ms_" in name],
+    "failover": list(FAILOVER),
+    "servers": ["discovery_c50", "grpc_put_1x1", "grpc_put_10x10", "grpc_get_10x10"],
+    "clients": list(REDIS),
+}
+"""The rows of the performance page, chosen by what users do most and not by their results."""
+PUBLISHED = [name for names in TABLES.values() for name in names]

@@ -1,4 +1,4 @@
-"""``python -m tests.bench.peers.report [FILE]``: write the pages from one complete run.
+"""``python -m tests.bench.peers.report``: write the pages from the recorded runs.
 
 These are docs/performance.md, the README's headline figures, and the detailed tables beside this
 file. The text between the marks is generated; the rest contains no measured figure.
@@ -6,49 +6,37 @@ file. The text between the marks is generated; the rest contains no measured fig
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 from statistics import median
 
-from tests.bench.peers.plan import (
-    COMPARED,
-    FAILOVER,
-    FAIRNESS,
-    LIMIT,
-    NATIVE,
-    ON_ONE,
-    ON_THREE,
-    TITLES,
-    ZONES,
-)
+from tests.bench.peers.history import History
+from tests.bench.peers.plan import COMPARED, LIMIT, PUBLISHED, TABLES, TITLES
 from tests.bench.peers.results import Goals, Run, missed, read_goals
 from tests.bench.peers.servers import OURS
 from tests.bench.report import ROOT, number, replaced
+from tests.bench.verdicts import RULE, Verdict
 
-SAVED = ROOT / "bench-results" / "peers.json"
 PAGE = ROOT / "docs" / "performance.md"
 README = ROOT / "README.md"
 DETAILS = Path(__file__).resolve().with_name("README.md")
 ABSENT = "not measured"
-HEADLINE = {
-    "lock_2ms_follower": "Lock and unlock",
-    "handover_2ms_follower": "Hand a lock to the next waiter",
-    "register_2ms_follower": "Register an instance, until a watcher sees it",
-    "publish_2ms_follower": "Publish a message, until a subscriber has it",
+HEADLINE = [*TABLES["zones"], *TABLES["failover"]]
+"""The rows of the README: all published rows with three members."""
+SUBJECTS = {
+    "uncontended locks": ("lock_",),
+    "lock hand-overs": ("handover_",),
+    "registrations": ("register_",),
+    "discovery": ("discover_",),
+    "publishing": ("publish_",),
+    "recovery from a process crash": ("failover_killed",),
+    "recovery from a frozen member": ("failover_follower", "failover_frozen", "failover_new"),
 }
-"""The rows of the README, which describes their conditions."""
-OWN_FIGURES = ("put_c1", "put_c64", "get_c64", "lock_handover", "locks_c64", "pubsub")
+"""What the README's first sentence calls those rows, by the start of their names."""
+SPEEDS = {Verdict.WIN: "faster", Verdict.TIE: "level", Verdict.LOSS: "slower"}
+OLD_RELEASES = {("consul", "1.7.3")}
 BUSY_PERCENT = 25
 """If other programs typically took more of one core, the page says that the machine was busy."""
-ZONES_INTRODUCTION = """\
-## Three members across zones
-
-The members use TLS on all ports, and the clients log in. Each row names the round trip between the
-members, and whether the clients use the leader or a follower. Clients are in their member's zone.
-The *limit* is the time of the network trips and disk syncs that Raft needs, at their measured cost.
-A speed below 1 is a loss to etcd. The detailed results describe
-[the method](../tests/bench/peers/README.md#across-zones)."""
 
 
 def marks(name: str) -> tuple[str, str]:
@@ -61,187 +49,175 @@ def table(head: list[str], rows: Iterable[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
 
 
-def figure(run: Run, name: str, contestant: str = OURS) -> str:
-    """Format a median with its unit."""
-    if not run.has(name, contestant):
+def figure(history: History, name: str, contestant: str) -> str:
+    """Format the median of all rounds with its unit, and their range."""
+    values = history.values(name, contestant)
+    if not values:
         return ABSENT
-    return f"{number(run.median(name, contestant))} {COMPARED[name].unit}"
+    spread = f" ({number(min(values))}–{number(max(values))})" if len(values) > 1 else ""
+    return f"{number(median(values))} {COMPARED[name].unit}{spread}"
 
 
-def cpu(run: Run, name: str, contestant: str, side: str = "server") -> str:
-    """Format the CPU time of one operation."""
-    if contestant == LIMIT:
-        return "–"
-    if not run.has(name, contestant):
-        return ABSENT
-    return number(run.median(name, contestant, f"{side}_cpu_us"))
+def versioned(history: History, name: str, contestant: str) -> str:
+    """Name a contestant with the version that was measured in a row."""
+    runs, system = list(history.of(name, contestant).values()), contestant.partition("/")[0]
+    if not runs or contestant == LIMIT:
+        return TITLES[contestant]
+    version = runs[-1].versions[system]
+    product, *way = TITLES[contestant].split()
+    age = " (an old release)" * ((system, version) in OLD_RELEASES)
+    return " ".join([product, version, *way]) + age
 
 
-def ratio(run: Run, name: str, contestant: str) -> str:
-    """Format ours / theirs."""
-    return number(run.ratio(name, contestant)) if run.has(name, contestant) else ABSENT
+def speeds(history: History, name: str, peer: str) -> str:
+    """Format how many times as fast ours was in each run."""
+    runs = history.of(name, peer).values()
+    return ", ".join(number(run.speedup(name, peer)) for run in runs) or "–"
 
 
-def speedup(run: Run, name: str, contestant: str) -> str:
-    """Format how many times as fast ours is."""
-    return number(run.speedup(name, contestant)) if run.has(name, contestant) else ABSENT
-
-
-def goal_text(run: Run, goals: Goals, name: str, contestant: str) -> str:
-    """Format a goal, and mark it unless it is met."""
-    goal = goals.get(name, {}).get(contestant)
-    if not goal:
-        return "–"
-    wanted = ", ".join(f"{'≥' if end == 'min' else '≤'} {at:g}" for end, at in goal.items())
-    wanted += " ms" if contestant == OURS else ""
-    is_met = run.has(name, contestant) and not missed(run.judged(name, contestant), goal)
-    return wanted if is_met else f"{wanted}, **missed**"
-
-
-def zones(run: Run) -> str:
-    """The rows across zones, beside etcd and the limit."""
+def comparison(history: History, names: list[str], *, with_speeds: bool = True) -> str:
+    """Compare rows with their first peer, which the heading names if all rows share it."""
+    peers = {name: COMPARED[name].against[0] for name in names}
+    titles = {versioned(history, *row) for row in peers.items() if history.of(*row)}
+    shared = titles.pop() if len(titles) == 1 else ""
     rows = []
-    for name, row in ZONES.items():
-        if name in run.rows:
-            times = [figure(run, name, one) for one in (OURS, "etcd", LIMIT)]
-            rows.append([row.title, *times, speedup(run, name, "etcd"), ratio(run, name, LIMIT)])
-    head = ["Workload", "Coordinator", "etcd", "Limit", "Speed against etcd", "Time / limit"]
-    return table(head, rows)
+    for name, peer in peers.items():
+        ours, theirs = figure(history, name, OURS), figure(history, name, peer)
+        if not shared:
+            theirs = f"{versioned(history, name, peer)}: {theirs}"
+        speed = [speeds(history, name, peer)] * with_speeds
+        rows.append([COMPARED[name].title, ours, theirs, *speed, history.verdict(name, peer)])
+    head = ["Workload", "Coordinator", shared or "Peer", *["Speed in each run"] * with_speeds]
+    return table([*head, "Result"], rows)
 
 
-def headline(run: Run) -> str:
-    """Locks, discovery and topics on three members, beside etcd."""
-    rows = (
-        [title, figure(run, name), figure(run, name, "etcd")] for name, title in HEADLINE.items()
+def _listed(items: list[str], separator: str, last: str) -> str:
+    return last.join(filter(None, [separator.join(items[:-1]), items[-1]]))
+
+
+def summary(history: History) -> str:
+    """State all verdicts of the README in one sentence."""
+    verdicts = {name: history.verdict(name, "etcd") for name in HEADLINE}
+    if Verdict.UNCONFIRMED in verdicts.values():
+        return "A second run has not yet confirmed all of these comparisons with etcd."
+    subjects: dict[str, list[str]] = {}
+    for subject, prefixes in SUBJECTS.items():
+        found = {verdicts[name] for name in HEADLINE if name.startswith(prefixes)}
+        speed = _listed([word for one, word in SPEEDS.items() if one in found], ", ", " or ")
+        subjects.setdefault(speed, []).append(subject)
+    clauses = [
+        f"{speed} at {_listed(subjects[speed], ', ', ' and ')}" for speed in sorted(subjects)
+    ]
+    return f"Compared with etcd, Coordinator is {_listed(clauses, '; ', '; and ')}."
+
+
+def headline(history: History) -> str:
+    """The README's summary, table and conditions."""
+    runs = _runs_of(history, HEADLINE).values()
+    sync_ms = max((ms for run in runs for ms in run.sync_ms), default=0)
+    return (
+        f"{summary(history)}\n\n{comparison(history, HEADLINE, with_speeds=False)}\n\n"
+        f"Each figure is a median, with the range of all rounds. {RULE} "
+        f"A typical disk sync took at most {sync_ms:.2f} ms; writes take longer on slower disks."
     )
-    return table(["Three members", "Coordinator", f"etcd {run.versions.get('etcd', '')}"], rows)
 
 
-def own_figures(run: Run) -> str:
-    """Our own figures, for one member and for three."""
-    rows = []
-    for name in OWN_FIGURES:
-        three = f"{name}_on_three"
-        on_three = figure(run, three) if three in COMPARED else "–"
-        rows.append([COMPARED[name].title, figure(run, name), on_three])
-    return table(["Workload", "One member", "Three members"], rows)
+def _runs_of(history: History, names: Iterable[str]) -> dict[int, Run]:
+    wanted = set(names)
+    return {at: run for at, run in history.runs.items() if wanted & run.rows.keys()}
 
 
-def failover(run: Run) -> str:
-    """The longest gap between writes."""
-    rows = (
-        [row.title, figure(run, name), figure(run, name, "etcd")] for name, row in FAILOVER.items()
-    )
-    return table(["Failure", "Coordinator", "etcd"], rows)
-
-
-def fairness(run: Run) -> str:
-    """The slowest call during another client's burst."""
-    rows = ([row.title, figure(run, name)] for name, row in FAIRNESS.items())
-    return table(["Workload", "Time"], rows)
-
-
-def servers(run: Run) -> str:
-    """The rows with the same native load on both systems."""
-    rows = []
-    for name, row in NATIVE.items():
-        (peer,) = row.against
-        costs = f"{cpu(run, name, OURS)} / {cpu(run, name, peer)}"
-        rows.append([row.title, TITLES[peer], figure(run, name), speedup(run, name, peer), costs])
-    return table(["Workload", "Peer", "Coordinator", "Ratio", "Server CPU (µs), ours / peer"], rows)
-
-
-def clients(run: Run) -> str:
-    """The ratios through Python clients, divided into wins and losses."""
-    rows = []
-    for name, row in (ON_ONE | ON_THREE).items():
-        ahead: list[str] = []
-        behind: list[str] = []
-        for peer in row.against:
-            is_ahead = run.has(name, peer) and run.speedup(name, peer) >= 1
-            (ahead if is_ahead else behind).append(f"{TITLES[peer]} {speedup(run, name, peer)}")
-        rows.append([row.title, "; ".join(ahead) or "–", "; ".join(behind) or "–"])
-    return table(["Workload", "Faster than", "Slower than"], rows)
-
-
-def conditions(run: Run) -> str:
-    """Hardware, disk, versions and the length of the run."""
-    machine = run.machine
-    others = median(
+def _background(run: Run) -> str:
+    percents = [
         one["other_cpu_percent"]
         for row in run.rows.values()
         for contestant, rounds in row.items()
         if contestant != LIMIT
         for one in rounds
-    )
+    ]
+    others = median(percents or [0])
     busy = " **The machine was busy, so these figures are unreliable.**" * (others > BUSY_PERCENT)
-    versions = (f"{TITLES[name]} {at}" for name, at in run.versions.items() if "-" not in name)
-    return (
-        f"- **Machine:** {machine['cores']} cores of {machine['cpu']}, {machine['memory_gb']} GB, "
-        f"{machine['system']}, {machine['filesystem']}, {machine['python']}.\n"
-        f"- **Disk:** a small write with `fdatasync` took {min(run.sync_ms):.2f} to "
-        f"{max(run.sync_ms):.2f} ms (the median before each workload).\n"
-        f"- **Versions:** {', '.join(versions)}.\n"
-        f"- **Run:** {run.taken_at}; {run.rounds} round{'s' * (run.rounds > 1)}, with each rate "
-        f"measured for at least {run.seconds:g} s. Other programs typically used {others:.0f}% "
-        f"of one core.{busy}"
-    )
+    return f"Other programs typically used {others:.0f}% of one core.{busy}"
 
 
-def details(run: Run, goals: Goals) -> str:
-    """Every contestant of every row, with its CPU times."""
+def conditions(history: History, names: Iterable[str]) -> str:
+    """The commit, length, hardware and disk of each run that has one of the rows."""
+    lines = []
+    for at, run in _runs_of(history, names).items():
+        machine = run.machine
+        lines.append(
+            f"- **Run {at}** ({run.taken_at}) tested commit `{run.commit}` in {run.rounds} "
+            f"round{'s' * (run.rounds > 1)}, with each rate measured for at least "
+            f"{run.seconds:g} s. The machine had {machine['cores']} cores of {machine['cpu']}, "
+            f"{machine['memory_gb']} GB, {machine['system']}, {machine['filesystem']} and "
+            f"{machine['python']}. A small write with `fdatasync` took {min(run.sync_ms):.2f} to "
+            f"{max(run.sync_ms):.2f} ms. {_background(run)} {run.note}".rstrip()
+        )
+    return "\n".join(lines)
+
+
+def goal_text(history: History, goals: Goals, name: str, contestant: str) -> str:
+    """Format a goal, and mark it unless every run has met it."""
+    goal = goals.get(name, {}).get(contestant)
+    if not goal:
+        return "–"
+    wanted = ", ".join(f"{'≥' if end == 'min' else '≤'} {at:g}" for end, at in goal.items())
+    wanted += " ms" if contestant == OURS else ""
+    runs = history.of(name, contestant).values()
+    is_met = runs and not any(missed(run.judged(name, contestant), goal) for run in runs)
+    return wanted if is_met else f"{wanted}, **missed**"
+
+
+def _detail(history: History, name: str, contestant: str) -> list[str]:
+    runs = history.of(name, contestant)
+    costs = ratios = result = "–"
+    if runs and contestant != LIMIT:
+        sides = ("server_cpu_us", "client_cpu_us")
+        costs = " / ".join(number(history.median(name, contestant, side)) for side in sides)
+    if runs and contestant != OURS:
+        ratios = ", ".join(number(run.ratio(name, contestant)) for run in runs.values())
+        result = "–" if contestant == LIMIT else history.verdict(name, contestant)
+    source = [versioned(history, name, contestant), ", ".join(map(str, runs)) or "–"]
+    return [*source, figure(history, name, contestant), costs, ratios, result]
+
+
+def details(history: History, goals: Goals) -> str:
+    """Every contestant of every row, with its version, runs and CPU times."""
     rows = []
     for name, row in COMPARED.items():
         for one in (OURS, *row.against):
-            compared = ["–", "–"]
-            if one != OURS and run.has(name, one):
-                rounds = run.round_ratios(name, one)
-                compared = [ratio(run, name, one), f"{number(min(rounds))} … {number(max(rounds))}"]
             title = f"{row.title} (`{name}`)" if one == OURS else ""
-            costs = [cpu(run, name, one, side) for side in ("server", "client")]
-            goal = goal_text(run, goals, name, one)
-            rows.append([title, TITLES[one], figure(run, name, one), *costs, *compared, goal])
-    head = ["Workload", "System", "Median", "Server CPU (µs)", "Client CPU (µs)", "Ratio"]
-    return table([*head, "Range across rounds", "Goal"], rows)
+            rows.append([title, *_detail(history, name, one), goal_text(history, goals, name, one)])
+    head = ["Workload", "System", "Runs", "Median (range)", "CPU (µs), server / client"]
+    return table([*head, "Ratio in each run", "Result", "Goal"], rows)
 
 
-def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
-    """Return the generated parts of each page, by name."""
-    disk = (
-        f"On the benchmark machine, syncing to disk took {median(run.sync_ms):.2f} ms. "
-        "Writes take longer on slower disks."
-    )
-    return {
+def pages(history: History, goals: Goals) -> dict[Path, str]:
+    """Return the text of each page with its generated parts replaced."""
+    parts = {
         PAGE: {
-            "zones": f"{ZONES_INTRODUCTION}\n\n{zones(run)}",
-            "one machine": own_figures(run),
-            "failover": failover(run),
-            "fairness": fairness(run),
-            "servers": servers(run),
-            "clients": clients(run),
-            "conditions": conditions(run),
+            "rule": RULE,
+            **{part: comparison(history, names) for part, names in TABLES.items()},
+            "conditions": conditions(history, PUBLISHED),
         },
-        README: {"headline figures": f"{headline(run)}\n\n{disk}"},
-        DETAILS: {"results": f"{conditions(run)}\n\n{details(run, goals)}"},
+        README: {"headline figures": headline(history)},
+        DETAILS: {
+            "results": f"{RULE}\n\n{conditions(history, COMPARED)}\n\n{details(history, goals)}"
+        },
     }
-
-
-def main(argv: list[str]) -> int:
-    """Rewrite the pages, unless the run is incomplete."""
-    source = Path(argv[0]) if argv else SAVED
-    run = Run.load(source)
-    if absent := [name for name in COMPARED if name not in run.rows]:
-        print(f"{source} is not a complete run; it lacks {', '.join(absent)}")
-        return 1
-    for path, named in parts(run, read_goals()).items():
-        text = path.read_text(encoding="utf-8")
+    texts = {path: path.read_text(encoding="utf-8") for path in parts}
+    for path, named in parts.items():
         for name, content in named.items():
             begin, end = marks(name)
-            text = replaced(text, f"{begin}\n\n{content}\n\n{end}")
+            texts[path] = replaced(texts[path], f"{begin}\n\n{content}\n\n{end}")
+    return texts
+
+
+def write_pages(history: History) -> None:
+    """Rewrite the pages."""
+    for path, text in pages(history, read_goals()).items():
         path.write_text(text, encoding="utf-8")
-        print(f"{path} has the figures of {source}")
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    write_pages(History.load())

@@ -7,7 +7,6 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-import msgspec
 from msgspec import Struct
 
 from tests.bench.measure import Figures
@@ -33,31 +32,26 @@ class Run(Struct):
     """Everything that one run has measured.
 
     Attributes:
-        taken_at: The date.
+        taken_at: The date and time.
+        commit: The commit that was tested.
         machine: See `machine_facts`.
         versions: Of each system that was available.
         rounds: How often each contestant was measured.
         seconds: How long each rate was measured.
         sync_ms: The disk's median sync time before each workload.
         rows: The figures of each round, by row and contestant.
+        note: How the run differs from the described method.
     """
 
     taken_at: str
+    commit: str
     machine: dict[str, Any]
     versions: dict[str, str]
     rounds: int
     seconds: float
     sync_ms: list[float] = []
     rows: dict[str, dict[str, list[Figures]]] = {}
-
-    @classmethod
-    def load(cls, path: Path) -> Run:
-        """Read a saved run."""
-        return msgspec.json.decode(path.read_bytes(), type=cls)
-
-    def save(self, path: Path) -> None:
-        """Replace the file's content with this run."""
-        path.write_bytes(msgspec.json.format(msgspec.json.encode(self)))
+    note: str = ""
 
     def has(self, name: str, contestant: str) -> bool:
         """Tell whether both ours and a contestant were measured in a row."""
@@ -75,12 +69,6 @@ class Run(Struct):
         """Return how many times as fast ours is, whether the row has rates or times."""
         ratio = self.ratio(name, contestant)
         return 1 / ratio if COMPARED[name].is_time else ratio
-
-    def round_ratios(self, name: str, contestant: str) -> list[float]:
-        """Return the ratio of each round."""
-        figure, row = COMPARED[name].figure, self.rows[name]
-        pairs = zip(row[OURS], row[contestant], strict=True)
-        return [ours[figure] / theirs[figure] for ours, theirs in pairs]
 
     def judged(self, name: str, contestant: str) -> float:
         """Return the value to which a goal applies."""

@@ -1,4 +1,4 @@
-"""The comparison with other systems: goals, rounds and pages, without any server."""
+"""The comparison with other systems: goals, rounds and loads, without any server."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ import pytest
 
 from tests.bench import meter
 from tests.bench.peers import __main__ as running
-from tests.bench.peers import report
+from tests.bench.peers import rounds
 from tests.bench.peers.clients import bursts, failover, native, zoned
 from tests.bench.peers.h2load import LoadFailed, parse
 from tests.bench.peers.plan import COMPARED, LIMIT, TITLES
 from tests.bench.peers.results import Run, missed, read_goals
-from tests.bench.peers.servers import OURS, PEERS, Program
+from tests.bench.peers.servers import OURS, PEERS, Pool, Program
 from tests.bench.workloads import WORKLOADS
 
 MACHINE = dict.fromkeys(("cores", "cpu", "memory_gb", "system", "filesystem", "python"), "x")
@@ -29,7 +29,7 @@ traffic: 31KB (32000) total, 1KB (1000) headers (space savings 0.00%), 29KB (300
 
 def run_of(**rows: dict[str, float]) -> Run:
     """Make a run of one round, in which the rows that are not given were not measured."""
-    run = Run("2026-01-01", MACHINE, {"etcd": "3.5.1"}, 1, 1.0, [0.1])
+    run = Run("2026-01-01", "abc", MACHINE, {"etcd": "3.5.1"}, 1, 1.0, [0.1])
     costs = {"server_cpu_us": 11.0, "client_cpu_us": 22.0, "other_cpu_percent": 1.0}
     for name, compared in COMPARED.items():
         row = rows.get(name, {})
@@ -101,9 +101,9 @@ def test_systems_alternate_and_nothing_is_repeated(monkeypatch: pytest.MonkeyPat
             raise RuntimeError
         return {}
 
-    monkeypatch.setattr(running, "measure_once", measure_once)
+    monkeypatch.setattr(rounds, "measure_once", measure_once)
     programs = dict.fromkeys(PEERS, Program((), {}, None))
-    runs = running.measure(COMPARED["list_1000"], programs, Mock(), running.parse([]))
+    runs = rounds.measure(["list_1000"], Mock(programs=programs), running.parse([]))["list_1000"]
     assert turns == [OURS, "etcd", "redis"] * 2 + [OURS, "etcd"]
     assert runs == {OURS: [{}] * 3, "etcd": [{}] * 3}
 
@@ -139,29 +139,35 @@ def test_cpu_time_is_divided_among_the_operations_of_all_loops(monkeypatch) -> N
     assert counting.figures()["server_cpu_us"] == 1000
 
 
-def test_the_pages_show_wins_losses_and_missed_goals() -> None:
-    """Higher is faster on the page; the details have the goals and both CPU times."""
-    run = run_of(
-        put_c64_on_three={OURS: 200, "etcd": 400, "zookeeper": 100},
-        put_c1_on_three={OURS: 2, "etcd": 4, "zookeeper": 1},
-    )
-    parts = report.parts(run, {"put_c64_on_three": {"etcd": {"min": 1}}})
-    lines = parts[report.PAGE]["clients"].splitlines()
-    assert "| put, one caller; three members | etcd 2.00 | ZooKeeper 0.50 |" in lines
-    assert "| put, 64 callers; three members | ZooKeeper 2.00 | etcd 0.50 |" in lines
-    assert "≥ 1, **missed**" in parts[report.DETAILS]["results"]
-    assert "goal" not in "".join(parts[report.PAGE].values()).lower()
-    assert "| etcd | 400 /s | 11.0 | 22.0 | 0.50 |" in parts[report.DETAILS]["results"]
-    for path, named in parts.items():
-        text = path.read_text(encoding="utf-8")
-        assert all(text.count(mark) == 1 for name in named for mark in report.marks(name))
+@pytest.mark.parametrize(
+    ("names", "starts"),
+    [
+        (["pubsub"], 4),
+        (["failover_killed", "failover_frozen"], 2),
+        (["lock_2ms_leader", "publish_2ms_follower"], 2),
+    ],
+)
+def test_every_round_has_new_servers(
+    names: list[str], starts: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each contestant starts once in a round, for all rows of a batch, and is stopped."""
+    start = Mock()
+
+    def measure_once(contestant: str, row: object, pool: Pool, _: object) -> dict[str, float]:
+        if contestant != LIMIT:
+            pool.running(contestant.partition("/")[0], "any", start)
+        return {}
+
+    monkeypatch.setattr(rounds, "measure_once", measure_once)
+    (batch,) = rounds.batches(names)
+    rounds.measure(batch, Pool({}, tmp_path), running.parse([]))
+    assert start.call_count == start.return_value.kill.call_count == starts * running.ROUNDS
 
 
-def test_an_incomplete_run_writes_no_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The pages never combine runs, and a partial run does not replace the last complete one."""
-    monkeypatch.setattr(report, "parts", Mock(side_effect=AssertionError))
-    run = run_of()
-    del run.rows["fanout"]
-    run.save(tmp_path / "run.json")
-    assert report.main([str(tmp_path / "run.json")]) == 1
-    assert running.parse(["fanout"]).json != running.parse([]).json == report.SAVED
+def test_trials_are_not_recorded() -> None:
+    """The two recorded selections cover each row once."""
+    published, details = running.parse([]), running.parse(["--details"])
+    assert sorted(published.names + details.names) == sorted(COMPARED)
+    assert all(one.record for one in (published, details, running.parse(["fanout", "--record"])))
+    for trial in ("fanout", "--zones", "--rounds=1", "--seconds=0.1"):
+        assert not running.parse([trial]).record

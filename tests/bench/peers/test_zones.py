@@ -1,22 +1,17 @@
-"""The rows across zones: their relay, limit, shared clusters and table."""
+"""The rows across zones: their relay and their limit."""
 
 from __future__ import annotations
 
 import socket
 from contextlib import closing
-from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from tests.bench.peers import __main__ as running
 from tests.bench.peers import relay as relaying
-from tests.bench.peers import report
 from tests.bench.peers.limit import limit_ms
-from tests.bench.peers.plan import LIMIT, ZONES
+from tests.bench.peers.plan import ZONES
 from tests.bench.peers.relay import HOST, Relay
-from tests.bench.peers.results import Run, read_goals
-from tests.bench.peers.servers import OURS, Pool, Program
 
 
 def test_the_relay_delivers_everything_before_it_closes() -> None:
@@ -56,30 +51,3 @@ def test_the_limit_counts_trips_and_syncs(name: str, expected: int) -> None:
     placement = ZONES[name].placement
     assert placement
     assert limit_ms(placement, trip_ms=100, local_ms=10, sync_ms=1) == expected
-
-
-def test_rows_share_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each system starts once for each delay."""
-    start = Mock()
-    monkeypatch.setattr(running, "Zones", start)
-    monkeypatch.setattr(
-        running,
-        "measure_once",
-        lambda one, row, pool, _: one == LIMIT or running.members_for(one, row, pool),
-    )
-    pool = Pool({"etcd": Program((), {}, None)}, tmp_path)
-    arguments = running.parse(["--zones"])
-    for name in arguments.names:
-        running.measure(ZONES[name], pool.programs, pool, arguments)
-    assert [call.args[1] for call in start.call_args_list] == [2, 2, 20, 20]
-
-
-def test_the_page_leads_with_the_zones_and_shows_losses() -> None:
-    """The table precedes all other figures, and every row has a goal."""
-    times = {OURS: 60.0, "etcd": 45.0, LIMIT: 40.0}
-    run = Run("2026-01-01", {}, {}, 1, 1.0)
-    run.rows["lock_20ms_leader"] = {one: [{"p50_ms": ms}] for one, ms in times.items()}
-    assert report.zones(run).endswith("| 60.0 ms p50 | 45.0 ms p50 | 40.0 ms p50 | 0.75 | 1.50 |")
-    page = report.PAGE.read_text(encoding="utf-8")
-    assert page.index(report.marks("zones")[0]) < page.index("\n## ")
-    assert ZONES.keys() <= read_goals().keys()

@@ -34,9 +34,9 @@ def _url(port: int) -> str:
     return f"https://{HOST}:{port}"
 
 
-def _post(port: int, path: str, body: dict[str, Any], token: str = "") -> Any:
+def post(port: int, path: str, body: dict[str, Any], token: str = "", ca: str = "") -> Any:
     """Call etcd's JSON gateway, which both systems serve."""
-    context = dialling_context(certificate("ca"))
+    context = dialling_context(ca or certificate("ca"))
     headers = {"content-type": "application/json"} | ({"authorization": token} if token else {})
     with closing(http.client.HTTPSConnection(HOST, port, timeout=10, context=context)) as link:
         link.request("POST", f"/v3/{path}", json.dumps(body), headers)
@@ -47,14 +47,17 @@ def _post(port: int, path: str, body: dict[str, Any], token: str = "") -> Any:
 
 
 class Zones(PeerProcesses):
-    """A running cluster whose members advertise the ports of a relay to each other."""
+    """A running cluster whose members reach each other through a relay, unless the delay is 0."""
 
-    def __init__(self, program: Program, round_trip_ms: int, directory: Path) -> None:
+    def __init__(
+        self, program: Program, round_trip_ms: int, directory: Path, *, login: bool = True
+    ) -> None:
         ports = [free_port() for _ in range(MEMBERS)]
         peers = [free_port() for _ in range(MEMBERS)]
         self._relay = Relay(peers, round_trip_ms)
+        advertised = self._relay.ports if round_trip_ms else peers
         self._has_login = False
-        together = ",".join(f"m{n}={_url(port)}" for n, port in enumerate(self._relay.ports))
+        together = ",".join(f"m{n}={_url(port)}" for n, port in enumerate(advertised))
         # Logins precede the measurement, so a cheap hash only shortens the run.
         cost = f"--password-cost={production.PASSWORD_COST}"
         commands = [
@@ -62,7 +65,7 @@ class Zones(PeerProcesses):
                 *("--name", f"m{n}", "--data-dir", str(directory / f"m{n}")),
                 *("--listen-client-urls", _url(port), "--advertise-client-urls", _url(port)),
                 *("--listen-peer-urls", _url(peers[n])),
-                *("--initial-advertise-peer-urls", _url(self._relay.ports[n])),
+                *("--initial-advertise-peer-urls", _url(advertised[n])),
                 *("--cert-file", certificate("server"), "--key-file", certificate("server-key")),
                 *("--peer-cert-file", certificate("peer")),
                 *("--peer-key-file", certificate("peer-key")),
@@ -75,7 +78,8 @@ class Zones(PeerProcesses):
         super().__init__(program, commands, ports)
         self.start(self._is_complete)
         try:
-            self._require_login()
+            if login:
+                self._require_login()
         except BaseException:
             self.kill()
             raise
@@ -93,13 +97,13 @@ class Zones(PeerProcesses):
 
     def _is_complete(self, port: int) -> bool:
         for each in self.ports:
-            _post(each, "kv/range", {"key": "YQ=="})
+            post(each, "kv/range", {"key": "YQ=="})
         return self._leads(port)
 
     def _leads(self, port: int) -> bool:
         root = {"name": "root", "password": production.ROOT_PASSWORD}
-        token = _post(port, "auth/authenticate", root)["token"] if self._has_login else ""
-        status = _post(port, "maintenance/status", {}, token)
+        token = post(port, "auth/authenticate", root)["token"] if self._has_login else ""
+        status = post(port, "maintenance/status", {}, token)
         return bool(status["leader"] == status["header"]["member_id"])
 
     def _require_login(self) -> None:
@@ -107,5 +111,5 @@ class Zones(PeerProcesses):
             production.prepare(_url(self.port))
         else:
             for path, body in ETCD_SETUP:
-                _post(self.port, f"auth/{path}", body)
+                post(self.port, f"auth/{path}", body)
         self._has_login = True

@@ -46,9 +46,9 @@ class EtcdHolder:
 
     errors: tuple[type[Exception], ...] = (grpc.RpcError,)
 
-    def __init__(self, name: str, ports: Sequence[int]) -> None:
+    def __init__(self, name: str, ports: Sequence[int], ca: str = "") -> None:
         target = "ipv4:" + ",".join(f"127.0.0.1:{port}" for port in ports)
-        credentials = grpc.ssl_channel_credentials(Path(certificate("ca")).read_bytes())
+        credentials = grpc.ssl_channel_credentials(Path(ca or certificate("ca")).read_bytes())
         self._channel = grpc.aio.secure_channel(target, credentials, (*OPTIONS, *PINGS))
         self._name = name.encode()
         self._renewing: asyncio.Task[None] | None = None

@@ -56,12 +56,12 @@ class Probe:
         self.successes: list[float] = []
         self.failures: list[float] = []
 
-    async def run(self) -> None:
+    async def run(self, interval: float | None = None) -> None:
         """Start calls until canceled."""
         async with asyncio.TaskGroup() as calls:
             while True:
                 calls.create_task(self._attempt())
-                await asyncio.sleep(INTERVAL_SECONDS)
+                await asyncio.sleep(interval or INTERVAL_SECONDS)
 
     async def _attempt(self) -> None:
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from coordinator_sdk import TLS, Client, CoordinatorError
+from coordinator_sdk._connection.standby import Spread
 from tests.drill.availability.cluster import url_of
 from tests.support.production import certificate
 
@@ -14,10 +15,12 @@ class SdkHolder:
 
     errors: tuple[type[Exception], ...] = (CoordinatorError,)
 
-    def __init__(self, name: str, ports: Sequence[int]) -> None:
+    def __init__(
+        self, name: str, ports: Sequence[int], ca: str = "", spread: Spread = "given"
+    ) -> None:
         self._name = name
         self._urls = [url_of(port) for port in ports]
-        self.client = Client(*self._urls, tls=TLS(ca=certificate("ca")))
+        self.client = Client(*self._urls, tls=TLS(ca=ca or certificate("ca")), spread=spread)
 
     @property
     def has_standby(self) -> bool:

@@ -1,16 +1,13 @@
-"""The figures of the README are measured ones."""
+"""The figures of the README and the performance page are measured ones."""
 
 from __future__ import annotations
 
-from tests.bench.peers.report import HEADLINE, PAGE, README, marks
+from tests.bench.peers.history import History
+from tests.bench.peers.report import pages
+from tests.bench.peers.results import read_goals
 
 
-def test_the_readme_shows_figures_of_the_performance_page() -> None:
-    """Each pair of figures in the README is also a row of that page."""
-    begin, end = marks("headline figures")
-    part = README.read_text(encoding="utf-8").partition(begin)[2].partition(end)[0]
-    _, _, *rows = [line for line in part.splitlines() if line.startswith("|")]
-    assert len(rows) == len(HEADLINE)
-    for row in rows:
-        figures = row.split("|", 2)[2]
-        assert figures in PAGE.read_text(encoding="utf-8")
+def test_the_pages_show_the_recorded_runs() -> None:
+    """`python -m tests.bench.peers.report` would change nothing."""
+    for path, text in pages(History.load(), read_goals()).items():
+        assert path.read_text(encoding="utf-8") == text, path

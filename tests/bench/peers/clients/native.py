@@ -79,11 +79,7 @@ Register = Callable[[int, int], object]
 def our_service(port: int) -> tuple[str, Register]:
     """Return the path that lists the healthy instances, and how to register one."""
     path = "/v1/services/orders/instances"
-    listed = json.loads(ask(port, "GET", path))["instances"]
-    if listed:  # by an earlier round
-        session = listed[0]["session"]
-    else:
-        session = json.loads(ask(port, "POST", "/v1/sessions", {"ttl_ms": 600_000}))["session"]
+    session = json.loads(ask(port, "POST", "/v1/sessions", {"ttl_ms": 600_000}))["session"]
 
     def register(number: int, at: int) -> object:
         instance = {"session": session, "instance": f"i{number}", "address": "10.0.0.5", "port": at}

@@ -15,9 +15,9 @@ from tests.bench.meter import METER
 
 Connect = Callable[[int], Any]
 
-WARM_UPS = 2
+WARM_UPS = 5
 SAMPLES_MIN = 9
-SAMPLES_MAX = 40
+SAMPLES_MAX = 100
 OPERATIONS_MAX = WARM_UPS + SAMPLES_MAX
 INSTANCES = 10
 SETTLE_SECONDS = 0.3
