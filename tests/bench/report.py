@@ -6,6 +6,7 @@ The other benchmarks use this module to format numbers and to update their part 
 from __future__ import annotations
 
 import json
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -157,3 +158,13 @@ def main(argv: list[str]) -> int:
 
 if __name__ == "__main__":
     sys.exit(main(sys.argv[1:]))
+
+
+def tested_commit() -> str:
+    """Return the current commit, marked if the server or the SDK differs from it."""
+
+    def git(*arguments: str) -> str:
+        return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).strip()
+
+    is_modified = bool(git("status", "--porcelain", "coordinator", "sdk/coordinator_sdk"))
+    return git("rev-parse", "--short", "HEAD") + "-dirty" * is_modified

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.bench.subscribers.goals import missed_goals
-from tests.bench.subscribers.page import PAGE, cells, recorded, section
+from tests.bench.subscribers.page import PAGES, cells, including, recorded, section
 from tests.bench.subscribers.scenarios import SCENARIOS, Result
 from tests.bench.subscribers.systems import running_ours
 from tests.bench.subscribers.traffic import Ledger
@@ -18,7 +18,12 @@ MET: Result = {
     **dict.fromkeys(("before", "after", "steady"), WINDOW),
     **dict.fromkeys(("lost", "repeated", "locks_lost"), 0),
     **{name: [50, 90, 100, 105, 100] for name in ("memory_mb", "stored_mb")},
+    **dict.fromkeys(("had_standbys", "regained_standbys"), True),
     "live_s": 2.0,
+    "slowest_s": 5.0,
+    "cold_start_s": 60.0,
+    "restarts": [{"recovery_s": 59.0}],
+    "handshakes": {"started": 150, "broken": 100},
 }
 
 
@@ -49,7 +54,11 @@ def test_catching_up_includes_the_messages_sent_meanwhile() -> None:
         ("users", {"lost": 1}),
         ("users", {"repeated": 1}),
         ("users", {"locks_lost": 1}),
-        ("users", {"unrecovered_restarts": 1}),
+        ("users", {"restarts": [{"recovery_s": None}]}),
+        ("users", {"restarts": [{"recovery_s": 61.0}]}),
+        ("users", {"regained_standbys": False}),
+        ("users", {"handshakes": {"started": 151, "broken": 100}}),
+        ("users", {"slowest_s": 5.1}),
         ("users", {"steady": WINDOW | {"p99_ms": 4.1}}),
         ("idle", {"memory_mb": [80, 90, 100, 110, 120]}),
         ("idle", {"stored_mb": [1, 2, 3, 4, 5]}),
@@ -63,7 +72,15 @@ def test_each_missed_goal_is_reported(scenario: str, worse: Result) -> None:
 
 def test_the_page_shows_the_recorded_results() -> None:
     """No figure is typed by hand."""
-    assert section(recorded()) in PAGE.read_text(encoding="utf-8")
+    for page, scenarios in PAGES.items():
+        assert section(recorded(), scenarios) in page.read_text(encoding="utf-8")
+
+
+def test_only_runs_of_the_same_code_confirm_each_other() -> None:
+    run = recorded()["relay"]["ours"][-1]
+    changed = run | {"commit": "another"}
+    assert including([run], run) == [run, run]
+    assert including([run], changed) == [changed]
 
 
 @pytest.mark.slow

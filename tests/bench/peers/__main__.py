@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import argparse
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -23,21 +22,11 @@ from tests.bench.peers.plan import COMPARED, PUBLISHED, ZONES
 from tests.bench.peers.results import Run, read_goals
 from tests.bench.peers.rounds import batches, measure
 from tests.bench.peers.servers import FOLDER, OURS, PEERS, Pool
-from tests.bench.report import ROOT
+from tests.bench.report import ROOT, tested_commit
 
 RESULTS = ROOT / "bench-results"
 ROUNDS = 3
 SECONDS = 2.0
-
-
-def tested_commit() -> str:
-    """Return the current commit, marked if the server or the SDK differs from it."""
-
-    def git(*arguments: str) -> str:
-        return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).strip()
-
-    is_modified = bool(git("status", "--porcelain", "coordinator", "sdk/coordinator_sdk"))
-    return git("rev-parse", "--short", "HEAD") + "-dirty" * is_modified
 
 
 def measure_all(arguments: argparse.Namespace, scratch: Path) -> Run:

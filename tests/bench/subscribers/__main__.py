@@ -1,7 +1,7 @@
 """``python -m tests.bench.subscribers [SCENARIO...] [--check]``: measure subscribers beside NATS.
 
-Unless ``--divide`` is given, each result replaces its predecessor in results.json, from which the
-figures in docs/performance.md are written.
+Unless ``--divide`` is given, each result is added to results.json, which keeps the latest runs of
+one commit. The figures on the pages are written from it.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import os
 import sys
 import tempfile
 import time
@@ -19,9 +18,9 @@ from pathlib import Path
 from coordinator_sdk import __version__
 from tests.bench.measure import machine_facts
 from tests.bench.peers.servers import Program, nats_program
-from tests.bench.report import ROOT, replaced
+from tests.bench.report import ROOT, replaced, tested_commit
 from tests.bench.subscribers.goals import missed_goals
-from tests.bench.subscribers.page import PAGE, RECORDED, recorded, section
+from tests.bench.subscribers.page import PAGES, RECORDED, including, recorded, section
 from tests.bench.subscribers.scenarios import SCENARIOS, SIZES, Result
 from tests.bench.subscribers.systems import running_nats, running_ours
 from tests.drill.fleet.commands import note
@@ -29,7 +28,7 @@ from tests.drill.fleet.commands import note
 SCRATCH = ROOT / "bench-results"
 SYSTEMS = ("ours", "nats")
 TRIAL_TIME_SCALE = 0.2
-SCENARIO_SECONDS_MAX = 900
+SCENARIO_SECONDS_MAX = 1500
 
 
 def measure(scenario: str, system: str, nats: Program, size: int, divide: int) -> Result:
@@ -44,7 +43,8 @@ def measure(scenario: str, system: str, nats: Program, size: int, divide: int) -
             "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
             "machine": machine_facts(scratch),
             "version": __version__ if is_ours else nats.version(),
-            "niceness": os.nice(0),
+            "commit": tested_commit() if is_ours else "",
+            "syncs": True,
             "size": size,
             **asyncio.run(asyncio.wait_for(run, SCENARIO_SECONDS_MAX)),
             "seconds": round(time.time() - began, 1),
@@ -52,17 +52,19 @@ def measure(scenario: str, system: str, nats: Program, size: int, divide: int) -
 
 
 def record(scenario: str, system: str, result: Result) -> dict[str, Result]:
-    """Merge a result into the recorded ones; return those of its scenario."""
+    """Merge a result into the recorded ones; return the latest ones of its scenario."""
     results = recorded()
-    results.setdefault(scenario, {})[system] = result
+    sides = results.setdefault(scenario, {})
+    sides[system] = including(sides.get(system, []), result)
     RECORDED.write_text(json.dumps(results, indent=2) + "\n")
     write_page()
-    return results[scenario]
+    return {name: runs[-1] for name, runs in sides.items()}
 
 
 def write_page() -> None:
-    """Write the recorded results into the performance page."""
-    PAGE.write_text(replaced(PAGE.read_text(), section(recorded())))
+    """Write the recorded results into the pages."""
+    for page, scenarios in PAGES.items():
+        page.write_text(replaced(page.read_text(), section(recorded(), scenarios)))
 
 
 def main(argv: list[str]) -> int:
@@ -93,10 +95,10 @@ def main(argv: list[str]) -> int:
             note(f"{scenario}, {system}: {sides[system]}")
             if arguments.divide == 1:
                 sides = record(scenario, system, sides[system])
-        results[scenario] = sides
+        results[scenario] = {system: [run] for system, run in sides.items()}
         if "ours" in systems:
             missed += [f"MISSED: {scenario}: {goal}" for goal in missed_goals(scenario, sides)]
-    print(section(results), *missed, sep="\n")
+    print(section(results, results), *missed, sep="\n")
     return 1 if missed and arguments.check else 0
 
 

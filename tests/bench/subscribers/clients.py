@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from collections import Counter
@@ -11,11 +12,13 @@ from coordinator_sdk import TLS, Client, Token
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.topics import Subscription
 from coordinator_sdk.trust import dialling_context
+from tests.bench.subscribers.handshakes import count_handshakes
 from tests.bench.subscribers.nats import NatsClient
 from tests.drill.fleet.commands import Share, serve
 
 ARRIVALS_PER_ANSWER = 1000
 CONNECT_SECONDS = 60.0
+LAG_PROBE_SECONDS = 0.05
 
 
 class Subscribers(Share):
@@ -28,6 +31,19 @@ class Subscribers(Share):
         self.tokens: list[str] = []
         self._patterns: list[list[str]] = []
         self._arrivals: list[tuple[int, float]] = []
+        self._longest_lag_s = 0.0
+        self.spawn(self._measure_lag())
+
+    async def _measure_lag(self) -> None:
+        while True:
+            due = time.monotonic() + LAG_PROBE_SECONDS
+            await asyncio.sleep(LAG_PROBE_SECONDS)
+            self._longest_lag_s = max(self._longest_lag_s, time.monotonic() - due)
+
+    async def longest_delay(self) -> float:
+        """Return how far this process's event loop has fallen behind since the last call."""
+        longest_s, self._longest_lag_s = self._longest_lag_s, 0.0
+        return longest_s
 
     async def plan(self, patterns: list[list[str]], tokens: list[str]) -> None:
         """Set the subscriptions and the token of each client."""
@@ -57,7 +73,11 @@ class Subscribers(Share):
         return oldest
 
     async def status(self) -> Counter[str]:
-        return self.counts + Counter(connected=sum(c.connected for c in self.clients.values()))
+        return self.counts + Counter(subscribed=sum(map(self.is_subscribed, self.clients.values())))
+
+    def is_subscribed(self, client: Any) -> bool:
+        """Return whether a client is connected, and has reopened its subscriptions."""
+        return client.connected
 
 
 class SdkSubscribers(Subscribers):
@@ -67,7 +87,20 @@ class SdkSubscribers(Subscribers):
         super().__init__(index, processes)
         self._urls = [f"https://127.0.0.1:{port}" for port in ports]
         self._tls = TLS(ca=ca)
-        self._tls_contexts = Client(*self._urls, tls=self._tls)._link.tls_contexts
+        link = Client(*self._urls, tls=self._tls)._link
+        self._tls_contexts = link.tls_contexts
+        both = (link.tls_contexts, link.tls_contexts.for_standbys)
+        count_handshakes(self.counts, *(each.context(link.endpoint) for each in both))
+
+    def is_subscribed(self, client: Client) -> bool:
+        conversation = client._link.conversation
+        calls = [*conversation.queue, *conversation._calls.values()]
+        is_opening = any(call.stream is not None for call in calls)
+        return conversation.greeted and bool(conversation._streams) and not is_opening
+
+    async def status(self) -> Counter[str]:
+        standbys = sum(one._link.standby.endpoint is not None for one in self.clients.values())
+        return await super().status() + Counter(standbys=standbys)
 
     async def connect(self, number: int) -> Client:
         client = Client(

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from tests.bench.subscribers.scenarios import LIVE_SECONDS_MAX, RECOVERY_SECONDS, STAGES, Result
+from tests.bench.subscribers.scenarios import LIVE_SECONDS_MAX, STAGES, Result
 
 TIMES_BEFORE_MAX = 1.2
 TIMES_NATS_MAX = 2
+HANDSHAKES_PER_BREAK_MAX = 1.5
 GROWTH_MAX = 1.1
 """Usage has leveled off if its peak is at most this multiple of its peak up to the middle stage."""
 
@@ -29,14 +30,23 @@ def _levels_off(peaks: list[float]) -> bool:
 
 
 def _user_goals(sides: dict[str, Result]) -> dict[str, bool]:
-    recovery = f"all users connected within {RECOVERY_SECONDS:g} s of each restart"
+    ours = sides["ours"]
+    recoveries = [restart["recovery_s"] for restart in ours["restarts"]]
+    is_quick = None not in recoveries and max(recoveries) < ours["cold_start_s"]
+    handshakes = ours["handshakes"]
+    is_frugal = handshakes["started"] <= HANDSHAKES_PER_BREAK_MAX * handshakes["broken"]
     goals = {
-        "no lost lock": not sides["ours"]["locks_lost"],
-        recovery: not sides["ours"].get("unrecovered_restarts"),
+        "no lost lock": not ours["locks_lost"],
+        "a recovery from each restart that is quicker than the cold start": is_quick,
+        "a standby for every user": ours["had_standbys"] and ours["regained_standbys"],
+        f"at most {HANDSHAKES_PER_BREAK_MAX} handshakes for each broken connection": is_frugal,
     }
-    if "nats" in sides:
-        times = sides["ours"]["steady"]["p99_ms"] / sides["nats"]["steady"]["p99_ms"]
+    if nats := sides.get("nats"):
+        times = ours["steady"]["p99_ms"] / nats["steady"]["p99_ms"]
         goals[f"a steady p99 within {TIMES_NATS_MAX} × that of NATS"] = times <= TIMES_NATS_MAX
+        goals["no delivery slower than the slowest of NATS"] = (
+            ours["slowest_s"] <= nats["slowest_s"]
+        )
     return goals
 
 

@@ -1,111 +1,154 @@
-"""The part of the performance page that this benchmark writes."""
+"""The tables that this benchmark writes: end users on the performance page, the rest in detail."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from tests.bench.report import ROOT, number
-from tests.bench.subscribers.scenarios import LOCKS, OUTAGE_SECONDS, SIZES, Result
+from tests.bench.subscribers.holder import LOCKS
+from tests.bench.subscribers.scenarios import OUTAGE_SECONDS, Result
+from tests.bench.verdicts import verdict
 
-PAGE = ROOT / "docs" / "performance.md"
+PAGES = {
+    ROOT / "docs" / "performance.md": ("users",),
+    ROOT / "tests" / "bench" / "README.md": ("wildcard", "relay", "idle"),
+}
 RECORDED = Path(__file__).with_name("results.json")
+RUNS_KEPT = 3
 BUSY_PERCENT = 20
 """The CPU use of other programs, in percent of one core, from which the page mentions it."""
-BUSY_WARNING = (
-    "**Other programs kept the machine busy in some of these runs.** The times include waiting "
-    "for a core, and the load varied, so they do not show which system is faster."
-)
+BUSY_WARNING = "**Other programs kept the machine busy in some of these runs.**"
 TITLES = {
     "wildcard": "One wildcard over {size:,} topics, disconnected for {outage:g} s",
     "relay": "A relay with {size:,} subscriptions, disconnected for {outage:g} s",
-    "users": "{size:,} end users with a topic each, through a rolling restart",
+    "users": "{size:,} end users, through a rolling restart",
     "idle": "{size:,} short-lived topics",
 }
+JUDGED: dict[str, Callable[[Result], float]] = {
+    "Median latency before the restart (ms)": lambda run: run["steady"]["p50_ms"],
+    "p99 latency before the restart (ms)": lambda run: run["steady"]["p99_ms"],
+    "Slowest delivery during the restart (s)": lambda run: run["slowest_s"],
+}
+"""The rows of the end users that get a verdict."""
 
-Results = dict[str, dict[str, Result]]
-"""The results by scenario and system."""
+Results = dict[str, dict[str, list[Result]]]
+"""The runs by scenario and system, the oldest first."""
 
 
 def recorded() -> Results:
-    """Return the results that the page shows."""
+    """Return the results that the pages show."""
     return json.loads(RECORDED.read_text())
 
 
-def section(results: Results) -> str:
-    """Return a table for each scenario that has run on both systems, between the markers."""
+def including(runs: list[Result], new: Result) -> list[Result]:
+    """Add a run to the latest ones that had the same conditions."""
+    keys = ("commit", "version", "size")
+    alike = [run for run in runs if all(run[key] == new[key] for key in keys)]
+    return [*(run for run in alike if _machine(run) == _machine(new)), new][-RUNS_KEPT:]
+
+
+def section(results: Results, scenarios: Iterable[str]) -> str:
+    """Return a table for each of these scenarios, between the markers."""
     lines = ["<!-- subscribers: written by `python -m tests.bench.subscribers` -->", ""]
-    for scenario in TITLES:
+    for scenario in scenarios:
         if len(sides := results.get(scenario, {})) == 2:
-            lines += [*_table(scenario, sides["ours"], sides["nats"]), ""]
-        elif sides:
+            ours, nats = sides["ours"], sides["nats"]
+            lines += [*_table(scenario, ours, nats), "", _conditions(ours, nats), ""]
+        else:
             lines += [f"The scenario `{scenario}` has not been measured on both systems.", ""]
-    conditions = {_conditions(side) for sides in results.values() for side in sides.values()}
-    windows = [w for sides in results.values() for side in sides.values() for w in _windows(side)]
-    if any(window["others_percent"] >= BUSY_PERCENT for window in windows):
-        lines[2:2] = [BUSY_WARNING, ""]
-    return "\n".join([*lines, *sorted(conditions), "", "<!-- end of subscribers -->"])
+    return "\n".join([*lines, "<!-- end of subscribers -->"])
 
 
-def _conditions(side: Result) -> str:
-    machine = side["machine"]
-    return (
-        f"Measured on {side['taken_at'][:10]}, with servers and clients sharing "
-        f"{machine['cores']} cores of {machine['cpu']} ({machine['python']})."
+def _machine(run: Result) -> str:
+    return "{cores} cores of {cpu} ({python})".format(**run["machine"])
+
+
+def _conditions(ours: list[Result], nats: list[Result]) -> str:
+    last = ours[-1]
+    measured = (
+        f"Commit `{last['commit']}` was measured on {last['taken_at'][:10]}, with servers and "
+        f"clients sharing {_machine(last)}."
     )
+    sentences = [measured]
+    if (_machine(nats[-1]), nats[-1]["size"]) != (_machine(last), last["size"]):
+        sentences.append(f"NATS had {nats[-1]['size']:,} topics, on {_machine(nats[-1])}.")
+    if any(one["others_percent"] >= BUSY_PERCENT for run in ours + nats for one in _windows(run)):
+        sentences.append(BUSY_WARNING)
+    return " ".join(sentences)
 
 
-def _table(scenario: str, ours: Result, nats: Result) -> list[str]:
-    title = TITLES[scenario].format(size=ours["size"], outage=OUTAGE_SECONDS)
-    left, right = cells(scenario, ours), cells(scenario, nats)
-    rows = [(title, "Coordinator", f"NATS {nats['version']}"), ("---", "---", "---")]
-    rows += [(label, left[label], right[label]) for label in left]
-    if {ours["size"], nats["size"]} != {SIZES[scenario]}:
-        label = f"Topics in this run (a full run has {SIZES[scenario]:,})"
-        rows.append((label, f"{ours['size']:,}", f"{nats['size']:,}"))
-    niceness = [str(side.get("niceness", 0)) for side in (ours, nats)]
-    if niceness[0] != niceness[1]:
-        rows.append(("CPU priority (`nice`)", niceness[0], niceness[1]))
-    loads = [[each["others_percent"] for each in _windows(side)] for side in (ours, nats)]
-    if any(percent >= BUSY_PERCENT for load in loads for percent in load):
-        label = "CPU use of unrelated programs, which adds latency"
-        rows.append((label, _percents(loads[0]), _percents(loads[1])))
-    return [f"| {' | '.join(row)} |" for row in rows]
+def _table(scenario: str, ours: list[Result], nats: list[Result]) -> list[str]:
+    title = TITLES[scenario].format(size=ours[-1]["size"], outage=OUTAGE_SECONDS)
+    peer = f"NATS {nats[-1]['version']}" + ("" if nats[-1]["syncs"] else ", without syncs")
+    rows = [[title, "Coordinator", peer, "Result"], ["---"] * 4]
+    for label in cells(scenario, ours[-1]):
+        result = "–"
+        if figure := JUDGED.get(label):
+            pairs = [(figure(one), figure(other)) for one, other in zip(ours, nats, strict=False)]
+            result = verdict(pairs, lower_is_better=True)
+        rows.append([label, _cell(scenario, label, ours), _cell(scenario, label, nats), result])
+    columns = 4 if scenario == "users" else 3
+    return [f"| {' | '.join(row[:columns])} |" for row in rows]
 
 
-def cells(scenario: str, side: Result) -> dict[str, str]:
-    """Return one system's column of a table, by the labels of the rows."""
+def _cell(scenario: str, label: str, runs: list[Result]) -> str:
+    return "; ".join(filter(None, (cells(scenario, run).get(label) for run in runs))) or "–"
+
+
+def cells(scenario: str, run: Result) -> dict[str, str]:
+    """Return the figures of one run, by the labels of the rows."""
+    if scenario == "users":
+        return _user_cells(run)
     if scenario == "idle":
         return {
-            "Peak memory in each fifth of the run": _series(side["memory_mb"], "MB"),
-            "Peak quota usage or stream size": _series(side["stored_mb"], "MB"),
-            "New topics per second": number(side["topics_per_s"]),
+            "Peak memory in each fifth of the run": _series(run["memory_mb"], "MB"),
+            "Peak quota usage or stream size": _series(run["stored_mb"], "MB"),
+            "New topics per second": number(run["topics_per_s"]),
         }
-    windows = _windows(side)
-    when = "before the restart" if scenario == "users" else "before → after"
-    column = {
-        f"Median latency, {when}": _series([each["p50_ms"] for each in windows], "ms"),
-        f"p99 latency, {when}": _series([each["p99_ms"] for each in windows], "ms"),
-        f"Server CPU (one core), {when}": _percents([each["server_percent"] for each in windows]),
-        "Messages lost / repeated": "{lost:,} / {repeated:,} of {published:,}".format(**side),
+    windows, live = _windows(run), run["live_s"]
+    percents = (f"{each['server_percent']:.0f}%" for each in windows)
+    return {
+        "Median latency, before → after": _series([each["p50_ms"] for each in windows], "ms"),
+        "p99 latency, before → after": _series([each["p99_ms"] for each in windows], "ms"),
+        "Server CPU (one core), before → after": " → ".join(percents),
+        "Messages lost / repeated": "{lost:,} / {repeated:,} of {published:,}".format(**run),
+        "Time from reconnecting until live": "never" if live is None else f"{live:.2f} s",
     }
-    if scenario == "users":
-        lost = side["locks_lost"]
-        column["Slowest delivery"] = f"{number(side['slowest_s'])} s"
-        column["Locks lost"] = "–" if lost is None else f"{lost} of {LOCKS}"
-    else:
-        live = side["live_s"]
-        column["Time from reconnecting until live"] = "never" if live is None else f"{live:.2f} s"
+
+
+def _user_cells(run: Result) -> dict[str, str]:
+    def longest(figure: str) -> str:
+        values = [restart[figure] for restart in run["restarts"]]
+        return "timeout" if None in values else number(max(values))
+
+    steady = run["steady"]
+    column = {
+        **{label: number(figure(run)) for label, figure in JUDGED.items()},
+        "Messages lost": f"{run['lost']:,}",
+        "Messages repeated": f"{run['repeated']:,}",
+        "Connecting all users from nothing (s)": number(run["cold_start_s"]),
+        "Slowest recovery from one server's restart (s)": longest("recovery_s"),
+        "Servers' CPU before the restart (% of one core)": f"{steady['server_percent']:.0f}",
+        "Load generator's CPU at that time (% of one core)": f"{steady['client_percent']:.0f}",
+        "Longest delay inside the load generator (s)": longest("generator_delay_s"),
+    }
+    if handshakes := run.get("handshakes"):
+        column |= {
+            "Slowest ping of the lock holder (s)": longest("member_delay_s"),
+            f"Locks lost, of {LOCKS}": str(run["locks_lost"]),
+            "Handshakes per broken connection": number(
+                handshakes["started"] / handshakes["broken"]
+            ),
+            "Handshakes abandoned": "{abandoned:,} of {started:,}".format(**handshakes),
+        }
     return column
 
 
-def _windows(side: Result) -> list[Result]:
-    return [side[name] for name in ("steady", "before", "after") if name in side]
+def _windows(run: Result) -> list[Result]:
+    return [run[name] for name in ("steady", "before", "after") if name in run]
 
 
 def _series(values: list[float], unit: str) -> str:
     return f"{' → '.join(map(number, values))} {unit}"
-
-
-def _percents(values: list[float]) -> str:
-    return " → ".join(f"{value:.0f}%" for value in values)

@@ -12,7 +12,9 @@ import psutil
 
 from tests.bench.meter import cpu_seconds_of
 from tests.bench.subscribers import clients as subscribers
+from tests.bench.subscribers import holder as lock_holder
 from tests.bench.subscribers.link import Link
+from tests.bench.subscribers.restarts import STANDBY_SECONDS, restart_in_turn
 from tests.bench.subscribers.systems import (
     ALL_TOPICS,
     BACKEND,
@@ -27,17 +29,14 @@ from tests.drill.fleet.commands import ClientProcesses, client_processes, note
 from tests.support.production import certificate
 
 WARM_UP_SECONDS = 3.0
-STANDBY_SECONDS = 25.0
-"""The time within which SDK clients open their standby connections."""
 WINDOW_SECONDS = 10.0
+USERS_WINDOW_SECONDS = 20.0
 OUTAGE_SECONDS = 5.0
 LIVE_SECONDS_MAX = 2.0
-RECOVERY_SECONDS = 120.0
 IDLE_SECONDS = 2
 TOPICS_PER_WRITE = 25
 TOPICS_PER_SETUP_WRITE = 250
 ARREARS_SECONDS_MAX = 0.5
-LOCKS = 10
 STAGES = 5
 
 Result = dict[str, Any]
@@ -59,7 +58,7 @@ async def _reconnect(start: Start, size: int, patterns: list[str], time_scale: f
         async with start(Setup(advertised_port=link.port)) as system:
             await link.open(system.ports[0])
             await _create_topics(system, size)
-            async with _subscribed(system, [link.port], {BACKEND: patterns}) as clients:
+            async with _subscribed(system, [link.port], {BACKEND: patterns}) as (clients, _):
                 traffic = Traffic(system, clients, size)
                 async with traffic.flowing():
                     await asyncio.sleep(WARM_UP_SECONDS * time_scale)
@@ -81,32 +80,37 @@ async def _reconnect(start: Start, size: int, patterns: list[str], time_scale: f
 async def users(start: Start, size: int, time_scale: float) -> Result:
     """Restart three servers in turn, under end users who each have a connection and a topic."""
     patterns = {user_of(number): [topic_of(number)] for number in range(size)}
-    async with start(Setup(members=3)) as system:
+    async with start(Setup(members=3)) as system, _holding_locks(system) as holder:
         await _create_topics(system, size)
-        locks = []
-        if isinstance(system, Ours):
-            locks = [await system.client.locks.lock(f"l{n}").acquire() for n in range(LOCKS)]
-        async with _subscribed(system, system.ports, patterns) as clients:
-            if isinstance(system, Ours):
-                await asyncio.sleep(STANDBY_SECONDS * time_scale)
+        async with _subscribed(system, system.ports, patterns) as (clients, cold_start_s):
+            is_settled = holder is None or await clients.until_all("standbys", STANDBY_SECONDS)
             traffic = Traffic(system, clients, size)
             async with traffic.flowing():
                 await asyncio.sleep(WARM_UP_SECONDS * time_scale)
-                steady = await traffic.measure(WINDOW_SECONDS * time_scale)
+                steady = await traffic.measure(USERS_WINDOW_SECONDS * time_scale)
                 note(f"steady: {steady}")
-                unrecovered = 0
-                for index in range(len(system.ports)):
-                    await system.restart(index)
-                    unrecovered += not await clients.until_all("connected", RECOVERY_SECONDS)
-                    note(f"server {index} has restarted: {dict(await clients.status())}")
-                await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+                restarts = await restart_in_turn(system, clients, holder, traffic)
         return {
+            "cold_start_s": cold_start_s,
+            "had_standbys": is_settled,
             "steady": steady,
-            "unrecovered_restarts": unrecovered,
+            **restarts,
             "slowest_s": max(traffic.ledger.delays(traffic.ledger.arrived)),
-            "locks_lost": sum(lock.lost.is_set() for lock in locks) if locks else None,
+            "locks_lost": None if holder is None else (await holder.status())["lost"],
             **traffic.ledger.counts(),
         }
+
+
+@contextlib.asynccontextmanager
+async def _holding_locks(system: System) -> AsyncIterator[ClientProcesses | None]:
+    """Hold locks in a separate process; NATS has none."""
+    if not isinstance(system, Ours):
+        yield None
+        return
+    settings = {"ports": system.ports, "ca": certificate("ca")}
+    async with client_processes(lock_holder.__name__, 1, settings) as holder:
+        await holder.join(1)
+        yield holder
 
 
 async def idle(start: Start, size: int, time_scale: float) -> Result:
@@ -146,15 +150,15 @@ async def _create_topics(system: System, size: int) -> None:
 @contextlib.asynccontextmanager
 async def _subscribed(
     system: System, ports: list[int], patterns: dict[str, list[str]]
-) -> AsyncIterator[ClientProcesses]:
-    """Connect a client for each user, and subscribe it to that user's patterns."""
+) -> AsyncIterator[tuple[ClientProcesses, float]]:
+    """Subscribe a client for each user to that user's patterns, and measure how long that takes."""
     settings = {"system": system.name, "ports": ports, "ca": certificate("ca")}
     async with client_processes(subscribers.__name__, len(patterns), settings) as clients:
         tokens = [system.token(user) for user in patterns]
         await clients.ask("plan", patterns=list(patterns.values()), tokens=tokens)
         seconds = await clients.join(len(patterns))
         note(f"subscribed after {seconds:.1f} s; the servers' process ids are {system.pids()}")
-        yield clients
+        yield clients, seconds
 
 
 SCENARIOS = {"wildcard": wildcard, "relay": relay, "users": users, "idle": idle}

@@ -21,6 +21,8 @@ from tests.support.processes import START_SECONDS, start
 ALL_TOPICS = "inbox.*"
 BACKEND = "backend"
 """The user who may read all topics."""
+CONSUMERS_MAX = 100_000
+"""NATS limits a stream to 1,000 consumers by default."""
 ISSUER = "app"
 PAYLOAD_BYTES = 100
 TOKEN_SECONDS = 3600
@@ -158,7 +160,7 @@ class Nats:
 
 @contextlib.asynccontextmanager
 async def running_nats(program: Program, directory: Path, setup: Setup) -> AsyncIterator[Nats]:
-    """Run NATS, with a replica of the stream on each server."""
+    """Run NATS, with a replica of the stream on each server, and a sync for every write."""
     ports, routes, monitors = ([free_port() for _ in range(setup.members)] for _ in range(3))
     commands = []
     for index, port in enumerate(ports):
@@ -166,7 +168,7 @@ async def running_nats(program: Program, directory: Path, setup: Setup) -> Async
             "server_name": f"m{index}",
             "listen": f"127.0.0.1:{port}",
             "http": f"127.0.0.1:{monitors[index]}",
-            "jetstream": {"store_dir": str(directory / f"m{index}")},
+            "jetstream": {"store_dir": str(directory / f"m{index}"), "sync_interval": "always"},
             "tls": _tls("server", "ca"),
         }
         if setup.members > 1:
@@ -184,6 +186,7 @@ async def running_nats(program: Program, directory: Path, setup: Setup) -> Async
         "subjects": [ALL_TOPICS],
         "storage": "file",
         "num_replicas": setup.members,
+        "max_consumers": CONSUMERS_MAX,
         "max_age": setup.idle_seconds * NANOSECONDS,
     }
     servers = PeerProcesses(program, commands, monitors)

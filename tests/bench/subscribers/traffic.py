@@ -84,13 +84,14 @@ class Traffic:
             writes.create_task(self._system.publish(topic, payload))
             await asyncio.sleep(began + len(sent) / WRITES_PER_SECOND - time.monotonic())
 
-    async def delivered(self) -> None:
-        """Wait until the messages that were sent so far have arrived, or count as lost."""
+    async def delivered(self) -> bool:
+        """Wait until the messages sent so far have arrived; False if they take too long."""
         expected = set(range(len(self.ledger.sent)))
         deadline = time.monotonic() + DELIVERY_SECONDS
         while not expected <= self.ledger.arrived.keys() and time.monotonic() < deadline:
             await asyncio.sleep(POLL_SECONDS)
             await self._collect()
+        return expected <= self.ledger.arrived.keys()
 
     async def _collect(self) -> None:
         """Fetch all arrivals so far, however long that takes; any left would count as lost."""

@@ -1,0 +1,74 @@
+"""Restart the servers in turn, and measure what that costs the subscribers."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from tests.bench.subscribers.systems import System
+from tests.bench.subscribers.traffic import Traffic
+from tests.drill.fleet.commands import ClientProcesses, note
+
+RECOVERY_SECONDS = 120.0
+STANDBY_SECONDS = 240.0
+"""How long the benchmark waits until all SDK clients have a standby connection."""
+
+
+async def restart_in_turn(
+    system: System, clients: ClientProcesses, holder: ClientProcesses | None, traffic: Traffic
+) -> dict[str, Any]:
+    """Restart each server as soon as the subscribers have recovered from the previous restart."""
+    before = await clients.status()
+    restarts = [
+        await _restart(index, system, clients, holder, traffic)
+        for index in range(len(system.ports))
+    ]
+    if holder is None:
+        return {"restarts": restarts}
+    has_standbys = await clients.until_all("standbys", STANDBY_SECONDS)
+    counts = await clients.status() - before
+    started, finished = counts["handshakes started"], counts["handshakes finished"]
+    return {
+        "restarts": restarts,
+        "regained_standbys": has_standbys,
+        "handshakes": {
+            "broken": sum(restart["broken"] for restart in restarts),
+            "started": started,
+            "finished": finished,
+            "abandoned": started - finished,
+        },
+    }
+
+
+async def _restart(
+    index: int,
+    system: System,
+    clients: ClientProcesses,
+    holder: ClientProcesses | None,
+    traffic: Traffic,
+) -> dict[str, Any]:
+    await _longest_delays(clients, holder)
+    broken = (await clients.status())[f"open at {system.ports[index]}"]
+    began = time.monotonic()
+    await system.restart(index)
+    restart_s = time.monotonic() - began
+    is_subscribed = await clients.until_all("subscribed", RECOVERY_SECONDS)
+    has_recovered = is_subscribed and await traffic.delivered()
+    result = {
+        "restart_s": restart_s,
+        "recovery_s": time.monotonic() - began if has_recovered else None,
+        "broken": broken,
+        **await _longest_delays(clients, holder),
+    }
+    note(f"server {index} has restarted: {result}, {dict(await clients.status())}")
+    return result
+
+
+async def _longest_delays(
+    clients: ClientProcesses, holder: ClientProcesses | None
+) -> dict[str, float]:
+    """Return the longest delays of the load generator and of the members since the last call."""
+    delays = {"generator_delay_s": max(await clients.ask("longest_delay"))}
+    if holder is not None:
+        delays["member_delay_s"] = max(await holder.ask("longest_delay"))
+    return delays
