@@ -22,6 +22,7 @@ from .events import EventReporter, Outage
 from .framing import frame
 from .heartbeat import Heartbeat
 from .leader_search import Leaderless, LeaderSearch
+from .lines import Lines
 from .loop_bound import LoopBound
 from .process import generator
 from .reconnect import Connector
@@ -66,6 +67,7 @@ class ClusterConnection(LoopBound):
         hello: The last answer to a greeting.
         policy: The retry policy.
         connector: Makes the connection attempts.
+        lines: The connections that are still opening.
         standby: The second connection, for failover.
         waits_for_cluster: Whether `start` waits for the cluster.
     """
@@ -75,8 +77,8 @@ class ClusterConnection(LoopBound):
         "_authentication", "_awaits_heartbeat", "_connect_timeout", "_demand", "_flushing",
         "_is_moving", "_leader_search", "_members_version", "_outage", "_ready",
         "_request_bytes_max", "_rotation", "_socket", "_task", "_ticker", "closed", "connector",
-        "conversation", "credentials", "heartbeat", "hello", "policy", "renewals", "reporter",
-        "standby", "tls_contexts", "waits_for_cluster",
+        "conversation", "credentials", "heartbeat", "hello", "lines", "policy", "renewals",
+        "reporter", "standby", "tls_contexts", "waits_for_cluster",
     )  # fmt: skip
 
     def __init__(
@@ -105,6 +107,7 @@ class ClusterConnection(LoopBound):
         )
         self.reporter = reporter
         self._outage = Outage(reporter)
+        self.lines = Lines(self, self._rotation)
         self.standby = Standby(self, self._rotation, spread)
         self.connector = Connector(
             self, self._rotation, self._authentication, self._outage, self._connect_timeout
@@ -412,6 +415,8 @@ class ClusterConnection(LoopBound):
         if self.heartbeat.send_due(at):
             self._awaits_heartbeat = True
             self._flush()
+            if not (self.renewals or self.heartbeat.pollers or conversation.next_at()):
+                return  # The flush has set the timer, and the ping's answer will postpone it.
         elif not conversation.greeted:
             conversation.take(at)  # This only starts the timeouts of new calls.
         elif conversation.wants_flush():
@@ -442,13 +447,15 @@ class ClusterConnection(LoopBound):
         if self._leader_search.since:  # The leader search is already looking for one.
             return
         serving_at = 0.0
-        if self.renewals and self.hello is not None and STALL_DETECTION in self.hello.features:
+        detects_stalls = self.hello is not None and STALL_DETECTION in self.hello.features
+        if self.renewals and detects_stalls:
             # While such a member renews leases, no other one would be faster. A move would risk
             # the leases, because a greeting waits for a commit, as the slow call does.
             serving_at = self.renewals.renewed_at
             if self.conversation.has_slow_call(at):
                 self.renewals.renew_early(at, SLOW_CALL_SECONDS)
-        is_stuck = self.conversation.stuck(at, serving_at) or self.renewals.is_failing
+        is_stuck = self.conversation.stuck(at, serving_at, detects_stalls=detects_stalls)
+        is_stuck = is_stuck or self.renewals.is_failing
         # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
         is_at_risk = self.renewals.is_about_to_fail(at)
         if is_stuck and self.conversation.is_forgotten:
@@ -505,9 +512,8 @@ class ClusterConnection(LoopBound):
         return self._ready
 
     def _sever(self, reason: str) -> None:
-        for socket in filter(
-            None, [self._socket, *self.connector.sockets, *self.standby.sockets()]
-        ):
+        others = [*self.connector.sockets, *self.lines.sockets(), *self.standby.sockets()]
+        for socket in filter(None, [self._socket, *others]):
             socket.sever()
         self.conversation.abandon(ClientClosed(reason))
 
@@ -529,6 +535,7 @@ class ClusterConnection(LoopBound):
         self.connector.end_attempts()
         self.standby.pause()
         self.standby.close()
+        self.lines.close()
         self._authentication.stop()
         self._leader_search.pause()
         if self._ready is not None and not self._ready.done():
@@ -562,10 +569,11 @@ class ClusterConnection(LoopBound):
                 if self._leader_search.rounds:  # Many clients waited for this leader: spread them.
                     await asyncio.sleep(self.policy.pause(1, generator.random))
             else:
-                if self.standby.endpoint is None:
-                    self._rotation.fail_over()
+                self.standby.note_loss(socket.endpoint)
+                if prepared := self.standby.endpoint or self.lines.reusable_endpoint():
+                    self._rotation.choose(prepared)
                 else:
-                    self._rotation.choose(self.standby.endpoint)
+                    self._rotation.fail_over()
                 rounds = 1
                 await asyncio.sleep(self.connector.backoff(rounds))
 

@@ -87,6 +87,7 @@ class Rotation:
         self.learns = True
         """Whether the URLs that the cluster reports are used."""
         self._learned: list[Endpoint] = []
+        self._advertised: set[Endpoint] = set()
         self._index = 0
         self._is_direct: dict[Endpoint, bool] = {}
         """Whether a given endpoint is its member's own URL, once a greeting has shown that."""
@@ -125,6 +126,11 @@ class Rotation:
         """Whether an endpoint has led to a member with another URL, as a load balancer does."""
         return self._is_direct.get(endpoint) is False
 
+    def is_member(self, endpoint: Endpoint) -> bool:
+        """Whether an endpoint is known to lead to the same member every time."""
+        is_advertised = len(self._advertised) > 1 and endpoint in self._advertised
+        return is_advertised and not self.is_indirect(endpoint)
+
     def possible_balancers(self) -> list[Endpoint]:
         """Return the given endpoints that are not known to be a member's own URL."""
         return [endpoint for endpoint in self.given if not self._is_direct.get(endpoint)]
@@ -147,11 +153,13 @@ class Rotation:
         secure = all(endpoint.secure for endpoint in self.given)
         urls_known = {endpoint.url for endpoint in self.given}
         learned: list[Endpoint] = []
+        self._advertised = set()
         for url in urls:
             try:
                 endpoint = parse_endpoint(url)
             except ValueError:
                 continue
+            self._advertised.add(endpoint)
             if endpoint.secure == secure and endpoint.url not in urls_known and len(learned) < 32:
                 urls_known.add(endpoint.url)
                 learned.append(endpoint)

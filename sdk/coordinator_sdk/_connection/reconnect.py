@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from .endpoints import Endpoint, RetryPolicy, Rotation
     from .events import Outage
     from .identity import CredentialProvider, Proof
+    from .lines import Lines
     from .renewal import LeaseRenewals
     from .standby import Standby
     from .tls import TlsContexts
@@ -54,10 +55,8 @@ class Connection(Protocol):
     policy: RetryPolicy
     tls_contexts: TlsContexts
     credentials: CredentialProvider
+    lines: Lines
     standby: Standby
-
-    def new_socket(self, endpoint: Endpoint) -> WebSocket:
-        """Return a socket for an attempt."""
 
     def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
         """Start using the socket of a successful attempt."""
@@ -71,7 +70,7 @@ class Connector:
 
     Attributes:
         timeouts: The running connect timeouts.
-        sockets: The sockets of the open attempts.
+        sockets: The sockets of the attempts that have sent their greeting.
     """
 
     def __init__(
@@ -188,7 +187,8 @@ class Connector:
             if attempt.done() or winner.done():
                 return
             # A member that has answered a step is alive, and another attempt would only add load.
-            steps = [one.stepped_at for one in self.sockets if one.endpoint == endpoint]
+            sockets = [*self.sockets, *self._connection.lines.sockets()]
+            steps = [one.stepped_at for one in sockets if one.endpoint == endpoint]
             if (limit := handshake_limit(endpoint, is_standby=False)).locked():
                 steps.append(limit.advanced_at)
             left = max(steps, default=float("-inf")) + patience - now()
@@ -208,26 +208,21 @@ class Connector:
         self, endpoint: Endpoint, proof: Proof | None, winner: asyncio.Future[WebSocket]
     ) -> None:
         """Connect to an endpoint and exchange greetings; on success, end the other attempts."""
-        tls_contexts = self._connection.tls_contexts
-        standby = self._connection.standby.promote(endpoint)
-        socket = standby or self._connection.new_socket(endpoint)
-        self.sockets.add(socket)
+        lines = self._connection.lines
         began = now()
         share = self._share_of_timeout(len(self._rotation.all))
-        seconds = max(share, ATTEMPT_SECONDS_MAX)
+        standby = self._connection.standby.hand_over(endpoint)
+        line = standby or lines.borrow(endpoint, share, is_urgent=True)
+        socket = line.socket
         try:
-            if standby is None:
-                limit = handshake_limit(endpoint, is_standby=False)
-                async with limit, asyncio.timeout(seconds):
-                    await socket.dial(
-                        tls_contexts.context(endpoint), tls_contexts.name(endpoint), share
-                    )
-                    limit.advanced_at = now()
-            async with self.timeouts.after(seconds):
+            await line.opened()
+            lines.detach(line)
+            self.sockets.add(line.promote())
+            async with self.timeouts.after(max(share, ATTEMPT_SECONDS_MAX)):
                 result = await self._authentication.introduce(socket, proof, self.timeouts)
             self._connection.conversation.greet(result, now())
         except _FAILURES as error:
-            socket.abort(ConnectionLost("the connection was not established"))
+            line.close()
             is_timeout = isinstance(error, TimeoutError)
             self._record_failure(
                 endpoint, _silence(endpoint, now() - began) if is_timeout else error
@@ -235,13 +230,14 @@ class Connector:
             return
         finally:
             self.sockets.discard(socket)
+            lines.release(line)
         self.end_attempts()
         self._rotation.choose(endpoint)
         winner.set_result(socket)
         self._connection.on_greeted(socket, result)
 
     def end_attempts(self) -> None:
-        """Abandon all open attempts, except the one that calls this."""
+        """End all open attempts except the calling one; unfinished handshakes become spares."""
         # Abort the sockets at once: the conversation must get no frame from two members.
         for socket in self.sockets:
             socket.abort(ConnectionLost("the connection was not established"))

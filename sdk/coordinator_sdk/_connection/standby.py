@@ -21,24 +21,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 
-from ..errors import ConnectionLost, CoordinatorError, error_from_wire
-from ..protocol.auth import Reauthenticate
-from ..protocol.cluster import SILENT_MEMBERS, STANDBY, Hello, HelloResult, SilentMembers
-from ..protocol.codec import DECODE_ERRORS, MSGPACK
-from ..protocol.frames import Failure, Result, Stream
+from ..errors import CoordinatorError
+from ..protocol.cluster import STANDBY, HelloResult
 from .calls import log_crash
+from .clock import now
 from .connect_timeouts import ATTEMPT_SECONDS_MAX
-from .tls import handshake_limit
 
 if TYPE_CHECKING:
-    from msgspec import Struct
-
     from .conversation import Conversation
     from .endpoints import Endpoint, Rotation
-    from .identity import CredentialProvider
-    from .tls import TlsContexts
+    from .lines import Line, Lines
     from .websocket import WebSocket
 
 Spread = Literal["given", "all", "none"]
@@ -54,8 +48,10 @@ CHECK_SECONDS: Final = 60.0
 """The longest pause before the client confirms its standby, or looks for a better one."""
 QUIET_POLL_SECONDS, QUIET_POLLS = 0.005, 40
 """How long a move holds back new calls, while it waits for those in flight."""
-_PROOF_ID, _HELLO_ID = 2**52, 2**52 + 1
-"""No call has these ids, so an answer that arrives after the promotion is ignored."""
+RESTART_SECONDS: Final = 60.0
+"""How long a client of a small cluster waits for a lost member, before it opens a worse standby."""
+SMALL_CLUSTER_ENDPOINTS: Final = 3
+"""Such a cluster would not survive a second failure, so a standby is of no use meanwhile."""
 _random: random.Random = random.SystemRandom()
 """Not the shared generator: a fleet whose program seeds that would act in unison."""
 
@@ -64,80 +60,13 @@ class Connection(Protocol):
     """What `Standby` needs of the connection that it works for."""
 
     conversation: Conversation
-    tls_contexts: TlsContexts
-    credentials: CredentialProvider
-
-    def new_socket(self, endpoint: Endpoint) -> WebSocket:
-        """Return a socket for an attempt."""
+    lines: Lines
 
     def move_to(self, endpoint: Endpoint) -> None:
         """Drop the connection, and connect to an endpoint."""
 
-    def on_silent(self, members: list[int]) -> None:
-        """Test the current member at once, if the cluster reports it as silent."""
-
     def wake(self) -> None:
         """Send the queued calls."""
-
-
-class _StandbySocket:
-    """A socket whose frames bypass the conversation until it is promoted.
-
-    Attributes:
-        socket: The socket.
-        failure: Why the last unsuccessful greeting failed.
-    """
-
-    def __init__(self, connection: Connection, endpoint: Endpoint) -> None:
-        self.socket = connection.new_socket(endpoint)
-        self.failure: CoordinatorError = ConnectionLost("the member closed the connection")
-        self._connection = connection
-        self._on_message, self.socket.on_message = self.socket.on_message, self._receive
-        self._answer: asyncio.Future[HelloResult | None] | None = None
-
-    async def greet(self) -> HelloResult | None:
-        """Ask the member to keep the connection as a standby; None if it declines.
-
-        A member without a leader declines. Only a cached token is presented, so that a standby
-        never causes a failed login.
-        """
-        if self._answer is None or self._answer.done():
-            self._answer = asyncio.get_running_loop().create_future()
-            token = self._connection.credentials.token
-            proof: list[tuple[int, Struct]] = [(_PROOF_ID, Reauthenticate(token))] if token else []
-            cluster = self._connection.conversation.cluster
-            hello = Hello(cluster=cluster, features=[STANDBY, SILENT_MEMBERS])
-            self.socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
-        answer = self._answer
-        outcomes: list[asyncio.Future[Any]] = [answer, self.socket.lost]
-        await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
-        return answer.result() if answer.done() else None
-
-    def _receive(self, data: memoryview | bytes) -> None:
-        answer = self._answer
-        try:
-            for item in MSGPACK.decode_frame(data)[1]:
-                if isinstance(item, Stream):
-                    report = MSGPACK.decode_value(item.item, SilentMembers)
-                    self._connection.on_silent(report.members)
-                if answer is None or answer.done():
-                    continue
-                if isinstance(item, Result) and item.id == _HELLO_ID:
-                    answer.set_result(Hello.decode_answer(item.result))
-                elif isinstance(item, Failure) and item.id == _HELLO_ID:
-                    self.failure = error_from_wire(item.code, item.message, item.details)
-                    answer.set_result(None)
-        except DECODE_ERRORS as error:
-            raise ConnectionLost(f"the server sent invalid data: {error}") from None
-
-    def promote(self) -> WebSocket:
-        """Pass all further frames to the conversation, and return the socket."""
-        self.socket.on_message = self._on_message
-        return self.socket
-
-    def close(self) -> None:
-        """Drop the connection."""
-        self.socket.abort(ConnectionLost("the standby is no longer needed"))
 
 
 class Standby:
@@ -155,8 +84,8 @@ class Standby:
         self._seed = str(_random.getrandbits(64))
         self._has_waited = False
         """Whether the client has run long enough for its first standby."""
-        self._ready: _StandbySocket | None = None
-        self._opening: set[_StandbySocket] = set()
+        self._ready: Line | None = None
+        self._awaited_until: dict[Endpoint, float] = {}
         self._task: asyncio.Task[None] | None = None
         rotation.choose(self._ranking()[0])
 
@@ -170,12 +99,12 @@ class Standby:
         """Return whether there is a standby, and its member has a leader."""
         return self._ready is not None and await self._ready.greet() is not None
 
-    def promote(self, endpoint: Endpoint) -> WebSocket | None:
+    def hand_over(self, endpoint: Endpoint) -> Line | None:
         """Hand the standby to a connection attempt, if it leads to that endpoint."""
         if self._ready is None or endpoint != self.endpoint:
             return None
         ready, self._ready = self._ready, None
-        return ready.promote()
+        return ready
 
     def resume(self, greeting: HelloResult) -> None:
         """Start maintaining the standby, because the client has connected."""
@@ -190,8 +119,8 @@ class Standby:
             self._task = None
 
     def sockets(self) -> list[WebSocket]:
-        """Return the open sockets."""
-        return [one.socket for one in (self._ready, *self._opening) if one is not None]
+        """Return the standby's socket, if there is one."""
+        return [] if self._ready is None else [self._ready.socket]
 
     def close(self) -> None:
         """Close the standby, if there is one."""
@@ -201,24 +130,22 @@ class Standby:
 
     async def _maintain(self, greeting: HelloResult) -> None:
         rotation = self._rotation
-        current = self._rotation.current()
         misses = 0
         # The greeting's first URL is the current member's own.
         learned = set(rotation.all) - set(rotation.given)
-        own = {current, *(one for one in learned if one.url in greeting.endpoints[:1])}
+        own = {rotation.current(), *(one for one in learned if one.url in greeting.endpoints[:1])}
+        await self._adopt_spare(own)
         while True:
             await asyncio.sleep(
                 _random.uniform(*NEXT_SECONDS if self._has_waited else FIRST_SECONDS)
             )
             self._has_waited = True
             # Each pass asks again: members get upgraded, and a load balancer may choose another.
-            ranking = self._ranking()
             unsuitable = set(own)
-            for endpoint in [one for one in ranking if one not in own]:
-                if await self._open(endpoint, unsuitable):
-                    if endpoint in self._homes() and endpoint in ranking[: ranking.index(current)]:
-                        await self._move_when_quiet(endpoint)
-                    break
+            ranking = self._ranking()
+            if not await self._open_best(ranking, unsuitable):
+                continue
+            self._connection.lines.close_spares()
             wanted = [endpoint for endpoint in ranking if endpoint not in unsuitable]
             misses = 0 if wanted[:1] == [self.endpoint] else misses + 1
             pause = min(CHECK_SECONDS, misses * RETRY_STEP_SECONDS) if misses else CHECK_SECONDS
@@ -226,6 +153,38 @@ class Standby:
                 await asyncio.sleep(pause if wanted else CHECK_SECONDS)
             else:
                 await asyncio.wait([self._ready.socket.lost], timeout=pause)
+
+    async def _adopt_spare(self, own: set[Endpoint]) -> None:
+        """Turn a slower connection attempt into the standby, before its member closes it."""
+        endpoint = self._connection.lines.reusable_endpoint()
+        if self.endpoint is None and endpoint is not None and endpoint not in own:
+            await self._open(endpoint, set())
+
+    async def _open_best(self, ranking: list[Endpoint], unsuitable: set[Endpoint]) -> bool:
+        """Open the best possible standby, and move there if it ranks above the current endpoint.
+
+        Returns:
+            False if the client waits for a member that is probably restarting. A standby elsewhere
+            would soon be replaced, and its handshake would delay the clients that are failing over.
+        """
+        better = ranking[: ranking.index(self._rotation.current())]
+        for endpoint in [one for one in ranking if one not in unsuitable]:
+            if await self._open(endpoint, unsuitable):
+                if endpoint in self._homes() and endpoint in better:
+                    await self._move_when_quiet(endpoint)
+                break
+            if endpoint not in unsuitable and self._may_be_restarting(endpoint):
+                return False
+        return True
+
+    def _may_be_restarting(self, endpoint: Endpoint) -> bool:
+        is_small = len(self._rotation.all) <= SMALL_CLUSTER_ENDPOINTS
+        return is_small and now() < self._awaited_until.get(endpoint, 0.0)
+
+    def note_loss(self, endpoint: Endpoint) -> None:
+        """Record that the connection or the standby at an endpoint has ended."""
+        recent = {one: until for one, until in self._awaited_until.items() if until > now()}
+        self._awaited_until = {**recent, endpoint: now() + RESTART_SECONDS}
 
     def _homes(self) -> list[Endpoint]:
         """Return the endpoints to which the client may move while its connection works."""
@@ -263,31 +222,30 @@ class Standby:
             CoordinatorError: The member declined; `NoLeader` if it has no leader.
             OSError: The endpoint did not answer.
         """
-        new = _StandbySocket(self._connection, endpoint)
-        self._opening.add(new)
-        tls_contexts = self._connection.tls_contexts
-        limit = handshake_limit(endpoint, is_standby=not is_urgent)
+        lines = self._connection.lines
+        line = lines.borrow(endpoint, TCP_SECONDS, is_urgent=is_urgent)
         try:
-            async with asyncio.timeout(ATTEMPT_SECONDS_MAX) as timeout, limit:
-                # Otherwise, a handshake that has waited long would be abandoned halfway.
-                timeout.reschedule(asyncio.get_running_loop().time() + ATTEMPT_SECONDS_MAX)
-                await new.socket.dial(
-                    tls_contexts.context(endpoint), tls_contexts.name(endpoint), TCP_SECONDS
-                )
-                result = await new.greet()
+            await line.opened()
+            async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
+                result = await line.greet()
             if result is None:
-                raise new.failure
+                raise line.failure
             is_other = result.member != self._connection.conversation.header.member
             if is_other and STANDBY in result.features:
                 self.close()
-                self._ready = new
+                lines.detach(line)
+                self._ready = line
+                line.socket.lost.add_done_callback(lambda _: self.note_loss(endpoint))
+            else:
+                line.close()
             return is_other
+        except TimeoutError:
+            line.close()
+            raise
         finally:
-            self._opening.discard(new)
-            if self._ready is not new:
-                new.close()
+            lines.release(line)
 
-    async def _confirm(self, ready: _StandbySocket) -> bool:
+    async def _confirm(self, ready: Line) -> bool:
         """Renew the standby's credential; close it if its member is silent or declines."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ATTEMPT_SECONDS_MAX):

@@ -8,10 +8,12 @@ import os
 import ssl
 import time
 import weakref
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from ..credentials import TLS
 from ..errors import ConnectFailed, InvalidRequest
+from ..protocol.frames import ALPN_STANDBY
 from ..trust import dialling_context, is_encrypted
 
 if TYPE_CHECKING:
@@ -71,10 +73,16 @@ def handshake_limit(endpoint: Endpoint, *, is_standby: bool) -> HandshakeLimit:
 class TlsContexts:
     """Builds the SSL context from a client's `TLS`, and again whenever a file has changed."""
 
-    def __init__(self, tls: TLS | None) -> None:
+    def __init__(self, tls: TLS | None, alpn: tuple[str, ...] = ()) -> None:
+        self._alpn = alpn
         self._tls = tls or TLS()
         self._context: ssl.SSLContext | None = None
         self._stamp: Stamp = ()
+
+    @cached_property
+    def for_standbys(self) -> TlsContexts:
+        """The same settings, for handshakes that a busy member should answer last."""
+        return TlsContexts(self._tls, ("http/1.1", ALPN_STANDBY))
 
     def context(self, endpoint: Endpoint) -> ssl.SSLContext | None:
         """Return the context for an endpoint; None if it does not use TLS.
@@ -99,6 +107,8 @@ class TlsContexts:
             stamp = self._read_stamp()
             if self._context is None or stamp != self._stamp:
                 self._context = self._make_context()
+                if self._alpn:
+                    self._context.set_alpn_protocols(self._alpn)
                 self._stamp = stamp
         except InvalidRequest as error:
             if self._context is None:

@@ -22,6 +22,8 @@ SUBPROTOCOL_MSGPACK = "coordinator.v1.msgpack"
 SUBPROTOCOL_JSON = "coordinator.v1.json"
 SUBPROTOCOL_NAMED = "coordinator.v2.json"
 WEBSOCKET_PATH = "/v1/ws"
+ALPN_STANDBY = "coordinator-standby"
+"""Offered, and never selected, in a TLS handshake that may wait for those of other clients."""
 
 
 class Header(Struct, array_like=True):

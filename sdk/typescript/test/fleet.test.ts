@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers";
 import { Connection, type ConnectionOptions, NO_ID } from "../src/connection.ts";
 import { BALANCER_ATTEMPTS_MAX, REPLACED_MS } from "../src/connection/connector.ts";
 import { GREETING_MS } from "../src/connection/line.ts";
-import { FIRST_MS } from "../src/connection/standby.ts";
+import { FIRST_MS, RESTART_MS } from "../src/connection/standby.ts";
 import { type Client, connect } from "../src/index.ts";
 
 const STEP_MS = 50;
@@ -209,13 +209,44 @@ test("a fleet recovers although handshakes queue up, with one handshake for each
   assert.ok(Math.max(...count("handshakes")) <= clients.length);
 });
 
-test("frozen members are passed over, and their attempts are closed once one succeeds", async (t) => {
+test("frozen members are passed over, and their attempts are closed in the end", async (t) => {
   const { members, pass, open } = simulate(t);
   members[0].state = members[1].state = "frozen";
   const client = open({ spread: "none" });
   await pass(4500);
   assert.deepEqual([client.state, client.endpoint], ["connected", members[2].url]);
-  assert.deepEqual(members.map(({ sockets }) => sockets.size), [0, 0, 1]);
+  assert.deepEqual(members.map(({ sockets }) => sockets.size), [1, 0, 1]); // One may still become the standby.
+  const [attempt] = members[0].sockets;
+  await pass(GREETING_MS);
+  assert.equal(attempt.readyState, WebSocket.CLOSED);
+});
+
+test("a slower attempt becomes the standby", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  members[0].handshakeMs = 3000;
+  open({ spread: "none" });
+  await pass(SETTLED_MS);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 0], [0, 1, 0]]);
+  assert.equal(members[0].sockets.size, 1);
+});
+
+test("a client fails over to a standby that is still opening", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  members[1].handshakeMs = 1000;
+  open({ spread: "none" });
+  while (!members[1].handshakes) await pass(STEP_MS);
+  members[0].kill();
+  await pass(1500);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 0], [0, 1, 0]]);
+});
+
+test("a slow handshake leaves the greeting its own time", async (t) => {
+  const { members, pass, open } = simulate(t);
+  Object.assign(members[0], { handshakeMs: GREETING_MS - 500, leaderMs: 1000 });
+  members[1].state = members[2].state = "down";
+  const client = open({ spread: "none" });
+  await pass(GREETING_MS + 1000);
+  assert.deepEqual([client.state, members[0].handshakes], ["connected", 1]);
 });
 
 test("an earlier attempt may still win", async (t) => {
@@ -361,6 +392,8 @@ test("only a long-running client has a standby, fails over without a handshake, 
   members[0].kill();
   await pass(500);
   assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 0], [0, 1, 0]]);
+  await pass(RESTART_MS - 1000);
+  assert.equal(members[2].handshakes, 0); // The first member may only be restarting.
   await pass(15_000);
   assert.equal(members[2].sockets.size, 1);
   client.close();
@@ -534,6 +567,18 @@ for (const [title, fault, leavesAtMs] of [
     assert.notEqual(connection.hello, hello);
   });
 }
+
+test("a subscription keeps its place at a busy member", async (t) => {
+  const { members: [member], pass, register } = simulate(t);
+  Object.assign(member, { ttlMs: 90_000, refusals: { "topics.subscribe": "", "leases.keepalive": "" } });
+  const client = await register([member.url]);
+  const { hello } = client.connection;
+  client.topics.subscribe("news").catch(() => {});
+  await pass(15_000);
+  assert.equal(client.connection.hello, hello);
+  await pass(2000);
+  assert.notEqual(client.connection.hello, hello);
+});
 
 test("a blocked event loop does not use up the timeout of connecting, and is named if it lasts", async (t) => {
   const { urls, pass, block } = simulate(t);

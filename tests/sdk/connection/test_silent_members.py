@@ -17,7 +17,7 @@ from coordinator.node.clients import time_budget
 from coordinator.node.peers.silence_reports import RELAY_NAME
 from coordinator.server.websocket.connection import WebSocketConnection
 from coordinator_sdk import Client
-from coordinator_sdk._connection import standby
+from coordinator_sdk._connection import lines, standby
 from coordinator_sdk._connection.websocket import WebSocket
 from coordinator_sdk.protocol.cluster import STALL_DETECTION, STANDBY
 from tests.sdk.connection import slow_members
@@ -176,7 +176,7 @@ def test_without_support_for_reports_a_client_fails_over_by_its_timeouts(
 ):
     async def scene(members: list[Member]) -> None:
         if older == "client":
-            monkeypatch.setattr(standby, "SILENT_MEMBERS", STANDBY)
+            monkeypatch.setattr(lines, "SILENT_MEMBERS", STANDBY)
         else:
             del members[2].node.cluster.relay.receivers[RELAY_NAME]
         async with await connect(members[1], members[2]) as client:

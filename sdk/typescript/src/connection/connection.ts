@@ -137,6 +137,7 @@ export class Connection {
       open: (endpoint) => this.#openAttempt(endpoint),
       greet: (send) => this.#greet(send),
       greeted: (line, hello) => this.#onGreeted(line, hello),
+      adopt: (line) => this.#standby.adopt(line),
       failed: (error) => this.#disconnect(error),
       refused: (error) => this.#onRefused(error),
     });
@@ -496,7 +497,7 @@ export class Connection {
     const leaderlessMs = this.#header?.leaderless_ms;
     const servingAt = this.#detectsStalls ? this.#conversation.renewedAt : -Infinity;
     if (leaderlessMs) this.#standby.search(leaderlessMs + performance.now() - this.#heardAt);
-    else if (this.#conversation.checkStuck(servingAt) && this.endpoints.length > 1) this.failOver();
+    else if (this.#conversation.checkStuck(servingAt, this.#detectsStalls) && this.endpoints.length > 1) this.failOver();
     else this.#standby.tick();
     this.#checkSilence();
     this.#flushSoon();
@@ -598,10 +599,12 @@ export class Connection {
     this.#flushSoon();
   }
 
-  /** Fail over to the standby, or else to the next endpoint. */
+  /** Fail over to the standby, even if it is still opening, or else to the next endpoint. */
   #onLost(error: CoordinatorError): void {
     this.#disconnect(error);
-    if (this.#standby.endpoint) this.#endpoints.current = this.#standby.endpoint;
+    this.#standby.noteLoss(this.endpoint);
+    const prepared = this.#standby.endpoint ?? this.#standby.openingEndpoint;
+    if (prepared) this.#endpoints.current = prepared;
     else this.#endpoints.advance();
     // The short random pause spreads the clients that have lost the same member.
     this.#connectAfter(backoff(1), this.#standby.endpoint !== undefined);

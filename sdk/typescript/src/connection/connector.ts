@@ -33,6 +33,8 @@ interface Host {
   /** Present the credential, and greet the member. */
   greet(send: Send): Promise<Result<"hello">>;
   greeted(line: Line, hello: Result<"hello">): void;
+  /** Take over the unfinished handshake of a slower attempt. */
+  adopt(line: Line): void;
   /** An attempt has failed or is slow. */
   failed(error: CoordinatorError): void;
   /** The attempts have stopped, because repeating them would not help. */
@@ -45,6 +47,8 @@ export class Connector {
   readonly #endpoints: Endpoints;
   readonly #host: Host;
   readonly #attempts = new Set<Line>();
+  /** The attempts whose handshake is done, and which have begun to greet their member. */
+  readonly #greeting = new WeakSet<Line>();
   /** The endpoints whose last attempt was refused permanently. */
   readonly #refusals = new Map<string, CoordinatorError>();
   /** The attempt whose turn it is; undefined during a pause. */
@@ -111,22 +115,28 @@ export class Connector {
   #begin(endpoint: string): Line {
     const line = this.#host.open(endpoint);
     this.#attempts.add(line);
-    line.onFailure = (error) => this.#onFailure(line, error);
+    const onFailure = (error: CoordinatorError) => this.#onFailure(line, error);
+    line.onFailure = onFailure;
     const send: Send = (op, params) => {
       this.#extend(line, op === "auth.login" ? LOGIN_MS : undefined);
       return line.ask(op, params);
     };
-    const exchange = () => {
+    const exchange = async () => {
+      // The line may have been adopted meanwhile, and even have become a later attempt.
+      if (line.onFailure !== onFailure) return undefined;
+      this.#greeting.add(line);
       this.#extend(line, LOGIN_MS); // A token function may be slow as well.
       return this.#host.greet(send);
     };
     line.greet(exchange).then(
       (hello) => {
-        if (line.error) return;
-        this.#attempts.delete(line);
+        if (!hello || line.error) return;
+        const unfinished = [...this.#attempts].filter((one) => !this.#greeting.has(one));
+        for (const one of [line, ...unfinished]) this.#attempts.delete(one);
         this.reset();
         this.#endpoints.current = endpoint;
         this.#host.greeted(line, hello);
+        for (const one of unfinished) this.#host.adopt(one);
       },
       (error) => line.fail(error instanceof CoordinatorError ? error : lost(String(error))),
     );

@@ -6,7 +6,7 @@ import { after, type Timer } from "../time.ts";
 import type { Header, Operation, Params, Result, ServerMessage } from "./messages.ts";
 import { Socket } from "./socket.ts";
 
-/** How long a member gets to greet the client. A proxy may lose one connection, while new ones work. */
+/** How long a member gets for the handshake, and again for the greeting. A proxy may lose one connection. */
 export const GREETING_MS = 20_000;
 
 interface Waiter {
@@ -50,13 +50,17 @@ export class Line {
     this.opened.catch(ignore);
   }
 
-  /** Run `exchange` once the line is open. The line fails unless both are done within `GREETING_MS`. */
+  /** Run `exchange` once the line is open. The line fails unless each is done within `GREETING_MS`. */
   async greet<T>(exchange: () => Promise<T>): Promise<T> {
+    await this.#inTime(() => this.opened);
+    return this.#inTime(exchange);
+  }
+
+  async #inTime<T>(step: () => Promise<T>): Promise<T> {
     const timer = after(GREETING_MS, () => this.fail(silence(this.endpoint, GREETING_MS)));
     this.#timers.add(timer);
     try {
-      await this.opened;
-      return await exchange();
+      return await step();
     } finally {
       clearTimeout(timer);
       this.#timers.delete(timer);

@@ -27,6 +27,10 @@ const NEXT_MS = [3000, 10_000] as const;
 const RETRY_STEP_MS = 5000;
 /** The longest pause before the client confirms its standby, or looks for a better one. */
 const CHECK_MS = 60_000;
+/** How long a client of a small cluster waits for a lost member, before it opens a worse standby. */
+export const RESTART_MS = 60_000;
+/** Such a cluster would not survive a second failure, so a standby is of no use meanwhile. */
+const SMALL_CLUSTER_ENDPOINTS = 3;
 /** How long a move holds back new calls, while it waits for those in flight. */
 const QUIET_MS = 200;
 /** How long a member gets to find a leader before others are asked. */
@@ -58,6 +62,8 @@ export class Standby {
   #line: Line | undefined;
   /** The lines that no member has accepted yet, by endpoint. */
   readonly #probes = new Map<string, Line>();
+  /** Until when each recently lost member is expected back. */
+  #awaitedUntil = new Map<string, number>();
   /** When each endpoint is next asked for a leader. */
   readonly #search = new Map<string, { at: number; failures: number }>();
   /** The answer to the greeting of the client's connection; undefined without one. */
@@ -84,17 +90,36 @@ export class Standby {
     return this.#line?.error ? undefined : this.#line?.endpoint;
   }
 
+  /** Where a standby is being opened; undefined if none is. */
+  get openingEndpoint(): string | undefined {
+    return [...this.#probes.values()].find((line) => !line.error)?.endpoint;
+  }
+
   /** Where the client should move once its calls in flight are answered; undefined if it should stay. */
   get destination(): string | undefined {
     return this.#moveUntil && now() < this.#moveUntil && this.#host.mayMove() ? this.endpoint : undefined;
   }
 
-  /** Hand the standby to an attempt to connect, if it leads to that endpoint. */
+  /** Hand the standby, or a line that is still opening, to an attempt to connect to the same endpoint. */
   promote(endpoint: string): Line | undefined {
-    if (endpoint !== this.endpoint) return undefined;
-    const line = this.#line;
-    this.#line = undefined;
+    const line = this.#lineTo(endpoint);
+    if (line === this.#line) this.#line = undefined;
+    else this.#probes.delete(endpoint);
     return line;
+  }
+
+  /** Turn a slower attempt to connect into the standby, unless there is one. */
+  adopt(line: Line): void {
+    line.onFailure = line.onMessage = ignore;
+    if (this.endpoint || this.openingEndpoint || this.#endpoints.mayBalance(line.endpoint)) return line.close();
+    this.#probes.set(line.endpoint, line);
+    void this.#ask(line.endpoint);
+  }
+
+  /** Record that the connection or the standby at an endpoint has ended. */
+  noteLoss(endpoint: string): void {
+    const recent = [...this.#awaitedUntil].filter(([, until]) => until > now());
+    this.#awaitedUntil = new Map([...recent, [endpoint, now() + RESTART_MS]]);
   }
 
   /** Start looking after the standby, because the client has connected. */
@@ -104,14 +129,18 @@ export class Standby {
     this.#dueAt = Math.max(this.#firstAt, now() + between(NEXT_MS));
   }
 
-  /** Stop opening connections; the present standby stays, for the failover. */
+  /** Stop opening connections; the standby and the handshakes with members stay, for the failover. */
   pause(): void {
     this.#hello = undefined;
     this.#moveUntil = 0;
-    this.endSearch();
+    // A search that has found a member needs no other line.
+    if (this.#search.size && this.endpoint) this.endSearch();
+    this.#search.clear();
+    for (const [endpoint, line] of this.#probes) if (this.#endpoints.mayBalance(endpoint)) line.close();
   }
 
   close(): void {
+    this.endSearch();
     this.#line?.close();
     this.#line = undefined;
   }
@@ -175,31 +204,48 @@ export class Standby {
       const hasLeader = await this.#ask(endpoint);
       if (hello !== this.#hello) return;
       this.#probes.get(endpoint)?.close();
-      if (endpoint !== this.endpoint) continue;
+      if (endpoint !== this.endpoint) {
+        if (!this.#mayBeRestarting(endpoint)) continue;
+        // A standby elsewhere would soon be replaced, and would delay the clients that are failing over.
+        this.#dueAt = now() + between(NEXT_MS);
+        return;
+      }
       const isBetter = this.#rank(endpoint) < Math.min(1, this.#rank(current));
       if (hasLeader && isBetter) this.#moveUntil = now() + QUIET_MS;
       break;
     }
+    if (!this.#search.size) this.endSearch(); // This closes the lines that were left from before a failover.
     const best = wanted.find((endpoint) => !this.#unsuitable.has(endpoint));
     this.#misses = best === this.endpoint ? 0 : this.#misses + 1;
     this.#dueAt = now() + Math.min(CHECK_MS, this.#misses * RETRY_STEP_MS || CHECK_MS) + between(NEXT_MS);
   }
 
+  #mayBeRestarting(endpoint: string): boolean {
+    const isSmall = this.#endpoints.all.length <= SMALL_CLUSTER_ENDPOINTS;
+    return isSmall && !this.#unsuitable.has(endpoint) && now() < (this.#awaitedUntil.get(endpoint) ?? 0);
+  }
+
+  #lineTo(endpoint: string): Line | undefined {
+    const line = endpoint === this.endpoint ? this.#line : this.#probes.get(endpoint);
+    return line?.error ? undefined : line;
+  }
+
   /** Ask a member to keep a line as the standby; return whether it has a leader. An open line is used again. */
   async #ask(endpoint: string): Promise<boolean> {
-    const known = endpoint === this.endpoint ? this.#line : this.#probes.get(endpoint);
-    const line = known && !known.error ? known : this.#host.open(endpoint);
+    const line = this.#lineTo(endpoint) ?? this.#host.open(endpoint);
     if (line !== this.#line) this.#probes.set(endpoint, line);
     const isOurs = () => line === this.#line || line === this.#probes.get(endpoint);
     try {
-      const hello = await line.greet(() => {
+      const hello = await line.greet(async () => {
+        if (!isOurs()) return undefined;
         const token = this.#host.token();
         if (token) line.ask("auth.reauthenticate", { token }).catch(ignore);
         // With `alone`, a member that does not know standbys answers even without a leader.
         return line.ask("hello", { cluster: this.#host.cluster(), features: ["standby", "alone", "silent_members"] });
       });
-      if (!isOurs()) return false;
-      if (hello.features.includes("standby") && hello.member !== this.#hello?.member) this.#keep(line);
+      // While the client fails over, the standby that it has chosen must not be replaced.
+      if (!hello || !isOurs() || !this.#hello) return false;
+      if (hello.features.includes("standby") && hello.member !== this.#hello.member) this.#keep(line);
       else {
         this.#unsuitable.add(endpoint);
         line.close();
@@ -215,7 +261,7 @@ export class Standby {
   }
 
   #keep(line: Line): void {
-    if (line !== this.#line) this.close();
+    if (line !== this.#line) this.#line?.close();
     this.#probes.delete(line.endpoint);
     this.#line = line;
     line.onMessage = (message) => {
@@ -224,6 +270,7 @@ export class Standby {
       if (members.includes(this.#hello.member)) this.#host.suspect();
     };
     line.onFailure = () => {
+      this.noteLoss(line.endpoint);
       if (this.#dueAt < Infinity) this.#dueAt = Math.min(this.#dueAt, now() + between(NEXT_MS));
     };
   }
