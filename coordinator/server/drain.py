@@ -3,7 +3,8 @@
 A move costs the client and its new member far more than a renewal. If moves queue up, renewals wait
 behind them and sessions expire, whereas a client that stays here a little longer loses nothing.
 
-Every greeting goes through the log, so this member sees when a client has arrived elsewhere.
+A greeting goes through the log, so this member sees when a client has arrived elsewhere. Visitors
+leave no such trace, and hold no sessions. They go last, so that no lock holder queues behind them.
 
 The batches take up to 7 s, or up to 42 s on busy machines. The SDKs resend unanswered calls at the
 new member, except signals and topic requests, which fail.
@@ -44,6 +45,8 @@ async def drain(node: Node, connections: Iterable[WebSocketConnection]) -> None:
     """Send all but the last batch of clients away, and serve the remaining ones meanwhile."""
     reached_at = monotonic() if node.serving.is_serving else -math.inf
     clients = await _close_standbys(list(connections))
+    # The list is emptied from its end, and visitors are not registered.
+    clients.sort(key=lambda client: bool(node.connected_clients.client_of(client)))
     size = max(BATCH_CLIENTS_MIN, math.ceil(len(clients) / BATCHES_MAX))
     moves = _Moves(node)
     due_at = monotonic()

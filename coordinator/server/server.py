@@ -194,6 +194,7 @@ class Server(uvicorn.Server):
             plain=raw_error_response(InvalidRequest("this address speaks TLS: use https")),
             refuse=lambda reason: raw_error_response(PermissionDenied(reason)),
             warn=lambda text: self._rejection_log.warn(text, time.monotonic()),
+            in_turn=self._serving.node.untrusted_turns.after_backlog,
         )
         listener.start()
         return listener

@@ -63,3 +63,27 @@ async def test_a_rest_lasts_only_while_the_member_has_other_work(
             now_s += delay_s
             callback()
     assert served_at == [used_s * REST_FACTOR * share]
+
+
+async def test_the_share_does_not_shrink_when_turns_of_the_loop_take_long(monkeypatch) -> None:
+    timers, done = [], []
+    now_s = 0.0
+    turns = UntrustedTurns(lambda: len(done) * SLICE_SECONDS, lambda: now_s)
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio.get_running_loop(), "call_later", lambda *timer: timers.append(timer))
+        for number in range(20):
+            turns.run("visitor", partial(done.append, number))
+        now_s += 7.5 * REST_FACTOR * SLICE_SECONDS
+        timers.pop()[1]()
+    assert len(done) == 1 + 8
+
+
+@pytest.mark.parametrize(("backlog", "is_overtaken"), [(5, False), (50, True)])
+async def test_new_work_waits_for_a_backlog_but_not_for_good(backlog, is_overtaken) -> None:
+    done = []
+    turns = UntrustedTurns(lambda: len(done) * SLICE_SECONDS, lambda: 0.0)
+    for number in range(backlog):
+        turns.run("visitor", partial(done.append, number))
+    done_before = asyncio.Future()
+    turns.after_backlog(lambda: done_before.set_result(len(done)))
+    assert (await done_before < backlog) == is_overtaken

@@ -24,6 +24,7 @@ class Fleet:
         self.now = 0.0
         self.leaderless = range(0)
         self.longest_move = 0.0
+        self.visitors = range(0)
         self._move_seconds = move_seconds
         self._exited = exited
         self._busy_until = 0.0
@@ -44,7 +45,11 @@ class Fleet:
         )
         slot = SimpleNamespace(is_standby=False)
         connections: list[Any] = [
-            SimpleNamespace(client=client, slot=slot, shutdown=partial(self._move, client))
+            SimpleNamespace(
+                client=0 if client in self.visitors else client,
+                slot=slot,
+                shutdown=partial(self._move, client),
+            )
             for client in range(1, CLIENTS + 1)
         ]
         await drain.drain(node, connections)
@@ -77,6 +82,13 @@ async def test_a_brief_loss_of_the_leader_keeps_the_pace(monkeypatch: pytest.Mon
     fleet.leaderless = range(2, 4)
     await fleet.drain(monkeypatch)
     assert fleet.longest_move < 2.5
+
+
+async def test_lock_holders_leave_before_the_visitors(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet = Fleet(move_seconds=0.02)
+    fleet.visitors = range(2, CLIENTS)
+    await fleet.drain(monkeypatch)
+    assert set(list(fleet._arrivals)[:2]) == {1, CLIENTS}
 
 
 async def test_closing_standbys_does_not_block_the_loop() -> None:

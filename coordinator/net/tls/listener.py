@@ -7,7 +7,9 @@ certificate has been admitted.
 
 A handshake costs milliseconds of the thread that also runs Raft and serves established clients. So
 handshakes wait in a queue, a few start in each turn of the loop, and further connections stay in
-the kernel's backlog until the queue is empty.
+the kernel's backlog until the queue is empty. On the client port, they also wait for the logins of
+earlier connections, so that a member finishes what it has begun before it takes on more.
+Standbys come last, because their clients already have a member.
 """
 
 from __future__ import annotations
@@ -20,6 +22,8 @@ import socket
 import ssl
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from coordinator_sdk.protocol.frames import ALPN_STANDBY
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -27,6 +31,9 @@ if TYPE_CHECKING:
 
 HANDSHAKE: Final = b"\x16"
 """The first byte of TLS; neither HTTP nor our own peers begin like this."""
+_STANDBY_OFFER: Final = bytes([len(ALPN_STANDBY)]) + ALPN_STANDBY.encode()
+"""How the offer appears in the client's first message, which is not encrypted."""
+_PEEKED_BYTES: Final = 4096
 _ACCEPTED_AT_ONCE: Final = 64
 HANDSHAKES_PER_TURN: Final = 4
 _HUNG_UP: Final = getattr(select, "POLLRDHUP", 0)
@@ -51,11 +58,12 @@ class TlsListener:
         credentials: The certificates and rules of the port.
         make: The protocol factory, called for each admitted connection.
         handshake_s: Timeout for the first byte, and again for the handshake.
-        pending_max: The most handshakes in progress; one more evicts the oldest.
+        pending_max: The most handshakes in progress; one more evicts a standby, or the oldest.
         backlog: The backlog of the socket.
         plain: The reply to a client that does not speak TLS.
         refuse: Builds the reply to a rejected HTTP/1.1 client from the reason.
         warn: Called with a message for each failed or rejected connection.
+        in_turn: Calls a function once the work that precedes new handshakes is done.
     """
 
     def __init__(
@@ -70,12 +78,14 @@ class TlsListener:
         plain: bytes = b"",
         refuse: Callable[[str], bytes] = lambda reason: b"",
         warn: Callable[[str], None] = lambda text: None,
+        in_turn: Callable[[Callable[[], None]], None] = lambda work: work(),
     ) -> None:
         self.credentials = credentials
         self.make = make
         self.plain = plain
         self.refuse = refuse
         self._warn = warn
+        self._in_turn = in_turn
         self._listening = listening
         self._handshake_s = handshake_s
         self._pending_max = pending_max
@@ -84,7 +94,10 @@ class TlsListener:
         self._pending: dict[_PendingConnection, None] = {}
         self._queue: dict[_PendingConnection, None] = {}
         """The pending connections whose handshake can start, oldest first."""
+        self._standbys: dict[_PendingConnection, None] = {}
+        """The same for standbys. They do not stop the accepting, so that others can overtake."""
         self._is_turn_scheduled = False
+        self._awaits_queue = False
         self._pause: asyncio.TimerHandle | None = None
         self._is_closed = False
 
@@ -113,7 +126,9 @@ class TlsListener:
         """Return at once: nothing is left to wait for."""
 
     def _accept(self) -> None:
-        if self._queue:
+        if self._queue:  # The waiting connections would keep waking the loop.
+            self._loop.remove_reader(self._listening)
+            self._awaits_queue = True
             return
         for _ in range(_ACCEPTED_AT_ONCE):
             try:
@@ -129,41 +144,52 @@ class TlsListener:
                 return
             connection.setblocking(False)
             if len(self._pending) >= self._pending_max:
-                next(iter(self._pending)).end("too many pending handshakes")
+                self._evict()
             pending = _PendingConnection(self, connection, str(address[0]))
             self._pending[pending] = None
             pending.begin(self._handshake_s)
+
+    def _evict(self) -> None:
+        if self._standbys:  # Nothing was spent on it, and its client retries later.
+            next(reversed(self._standbys)).end()
+        else:
+            next(iter(self._pending)).end("too many pending handshakes")
 
     def _resume(self) -> None:
         self._pause = None
         self._loop.add_reader(self._listening, self._accept)
 
-    def enqueue(self, pending: _PendingConnection) -> None:
+    def enqueue(self, pending: _PendingConnection, *, is_standby: bool) -> None:
         """Start a connection's handshake when its turn has come."""
-        self._queue[pending] = None
+        (self._standbys if is_standby else self._queue)[pending] = None
         self._schedule_turn()
 
     def _schedule_turn(self) -> None:
-        if self._queue and not self._is_turn_scheduled:
+        if (self._queue or self._standbys) and not self._is_turn_scheduled:
             self._is_turn_scheduled = True
-            self._loop.call_soon(self._start_handshakes)
+            self._loop.call_soon(self._in_turn, self._start_handshakes)
 
     def _start_handshakes(self) -> None:
         self._is_turn_scheduled, started = False, 0
-        while self._queue and started < HANDSHAKES_PER_TURN:
-            pending = next(iter(self._queue))
-            del self._queue[pending]
+        queue, most = (self._queue, HANDSHAKES_PER_TURN) if self._queue else (self._standbys, 1)
+        while queue and started < most:
+            pending = next(iter(queue))
+            del queue[pending]
             if pending.has_left():
                 pending.end()
             else:
                 pending.start_handshake(self._handshake_s)
                 started += 1
         self._schedule_turn()
+        if self._awaits_queue and not (self._queue or self._is_closed):
+            self._awaits_queue = False
+            self._resume()
 
     def discard(self, pending: _PendingConnection) -> None:
         """Stop tracking a connection whose handshake has ended."""
         self._pending.pop(pending, None)
         self._queue.pop(pending, None)
+        self._standbys.pop(pending, None)
 
     def report_rejected(self, address: str, reason: str) -> None:
         """Warn that a connection was rejected."""
@@ -188,8 +214,8 @@ class _PendingConnection:
 
     def _first_byte(self) -> None:
         try:
-            # Only peek: the event loop has to read this byte again.
-            first = self._socket.recv(1, socket.MSG_PEEK)
+            # Only peek: the event loop has to read these bytes again.
+            first = self._socket.recv(_PEEKED_BYTES, socket.MSG_PEEK)
         except (BlockingIOError, InterruptedError):
             return
         except OSError:
@@ -197,8 +223,8 @@ class _PendingConnection:
             return
         self._loop.remove_reader(self._socket)
         self._cancel_timer()
-        if first == HANDSHAKE:
-            self._listener.enqueue(self)
+        if first.startswith(HANDSHAKE):
+            self._listener.enqueue(self, is_standby=_STANDBY_OFFER in first)
             return
         if first:
             self._answer_plainly()

@@ -3,6 +3,9 @@
 Their work runs at once until it has used a slice of time. It then pauses for a quarter of that
 time, and for up to twice that time while the member has other work. Among those who wait, whoever
 has used the least time goes first, so a login does not queue behind somebody's costly requests.
+
+On a saturated member, one turn of the event loop outlasts any pause. The next slice then grows with
+the time that others have had, so that the share stays the same.
 """
 
 from __future__ import annotations
@@ -18,11 +21,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 SLICE_SECONDS: Final = 0.004
+SLICE_SECONDS_MAX: Final = 0.05
 REST_FACTOR: Final = 2
 REST_SECONDS_MAX: Final = 0.2
 """A long garbage collection during a slice must not stop logins for long."""
 PAUSES_PER_REST: Final = 8
 """A rest ends after the first of these pauses in which the member was mostly idle."""
+BACKLOG_SECONDS_MAX: Final = 0.05
+"""The most work that `after_backlog` waits for, so that visitors cannot keep others out."""
 
 
 class UntrustedTurns:
@@ -48,7 +54,10 @@ class UntrustedTurns:
         self._start_s = 0.0
         """The time that a new account is taken to have used."""
         self._spent_s = 0.0
+        self._total_s = 0.0
+        """The time that all finished slices have used."""
         self._is_busy = False
+        self._after_backlog: deque[tuple[float, Callable[[], object]]] = deque()
 
     def run(self, account: str, work: Callable[[], object]) -> None:
         """Do a bounded piece of work now, or when it is the account's turn."""
@@ -58,6 +67,13 @@ class UntrustedTurns:
         self._queues[account].append(work)
         if not self._is_busy:
             self._advance()
+
+    def after_backlog(self, work: Callable[[], object]) -> None:
+        """Do work that would add to the backlog, once that is done or after a bounded wait."""
+        if self._is_busy:
+            self._after_backlog.append((self._total_s + BACKLOG_SECONDS_MAX, work))
+        else:
+            work()
 
     def charge(self, seconds: float) -> None:
         """Add the estimated time of work that happens outside of `run`."""
@@ -74,17 +90,21 @@ class UntrustedTurns:
         self.run(account, begin)
         await turn.wait()
 
-    def _advance(self) -> None:
+    def _advance(self, slice_s: float = SLICE_SECONDS) -> None:
         self._is_busy = True
         try:
-            while self._order and self._spent_s < SLICE_SECONDS:
+            while self._order and self._spent_s < slice_s:
                 self._run_next()
         finally:
             self._is_busy = bool(self._order)
             if self._is_busy:
                 rest_s = min(self._spent_s * REST_FACTOR, REST_SECONDS_MAX)
+                self._total_s += self._spent_s
                 self._spent_s = 0.0
                 self._pause(rest_s / PAUSES_PER_REST, rest_s)
+            waiting = self._after_backlog
+            while waiting and (not self._is_busy or waiting[0][0] <= self._total_s):
+                asyncio.get_running_loop().call_soon(waiting.popleft()[1])
 
     def _pause(self, pause_s: float, rest_s: float) -> None:
         began_s = self._processor_clock()
@@ -95,7 +115,7 @@ class UntrustedTurns:
             if left_s > 0 and worked_s > pause_s / 2:
                 self._pause(pause_s, left_s)
             else:
-                self._advance()
+                self._advance(min(max(SLICE_SECONDS, worked_s / REST_FACTOR), SLICE_SECONDS_MAX))
 
         asyncio.get_running_loop().call_later(pause_s, end)
 

@@ -58,7 +58,7 @@ from coordinator.server.websocket.output import (
     Output,
 )
 from coordinator.server.websocket.pieces import WHOLE_BYTES, split
-from coordinator.server.websocket.screening import Screening
+from coordinator.server.websocket.screening import PROMPT_PINGS_MAX, Screening, is_lone_ping
 from coordinator.server.websocket.slow_links import RECEIPT_SECONDS
 from coordinator_sdk.errors import (
     CoordinatorError,
@@ -119,11 +119,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     __slots__ = (
         "_accounts", "_address", "_awaits_greeting", "_buffer", "_control_frames", "_core",
         "_decode", "_decoded", "_first_byte", "_fragments", "_has_partial_message",
-        "_has_undecoded", "_is_closing", "_is_held", "_is_open", "_is_paused", "_large", "_loop",
-        "_message_max", "_pieces", "_plain", "_receipt_at", "_screened_bytes", "_serving",
-        "_silence_s", "_table", "_timer", "_waits_for_share", "_waits_to_decode", "_waits_to_read",
-        "_was_trusted", "backlog", "caller", "greeting", "in_flight", "is_charged", "is_full",
-        "is_greeted", "named", "output", "quota_use", "screening", "slot", "tls", "transport",
+        "_has_undecoded", "_is_closing", "_is_held", "_is_hello_overdue", "_is_open", "_is_paused",
+        "_large", "_loop", "_message_max", "_pieces", "_plain", "_receipt_at", "_screened_bytes",
+        "_serving", "_silence_s", "_table", "_timer", "_waits_for_share", "_waits_to_decode",
+        "_waits_to_read", "_was_trusted", "backlog", "caller", "greeting", "in_flight",
+        "is_charged", "is_full", "is_greeted", "named", "output", "quota_use", "screening", "slot",
+        "tls", "transport",
     )  # fmt: skip
 
     transport: asyncio.Transport
@@ -143,7 +144,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._accounts = serving.dispatcher.accounts
         self._loop = asyncio.get_running_loop()
         self._core = new_core(self.limits.text_bytes)
-        self._is_open = self._is_closing = self.is_greeted = False
+        self._is_open = self._is_closing = self.is_greeted = self._is_hello_overdue = False
         self.greeting: Greeting | None = None
         self.named: NamedCodec | None = None
         self._awaits_greeting: tuple[Request[Any], int] | None = None
@@ -325,8 +326,10 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self.refuse(error)
                 return
         elif not self._has_said_hello():
-            self.close(CloseCode.POLICY_VIOLATION, "no hello")
-            return
+            if self.screening is None or self._is_hello_overdue:
+                self.close(CloseCode.POLICY_VIOLATION, "no hello")
+                return
+            self._is_hello_overdue = True  # It may have arrived, and be waiting for its turn.
         self._timer = self._loop.call_later(limits.ping_s, self._tick)
         self._control_frames = 0
         stalled_s = self.output.stalled_seconds(limits.ping_s)
@@ -399,8 +402,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._has_partial_message = held > 0
             self.charge_buffers()
             self._serving.partial_requests.hold(self, self._address, 0 if self.is_charged else held)
-        elif self.is_charged:
-            self.charge_buffers()
+        elif self.is_charged and (self.screening or had_undecoded or self._was_trusted):
+            self.charge_buffers()  # A finished screening is already counted, and a ping is tiny.
         if self.is_charged and len(data) > PACED_READ_BYTES and not self._waits_to_read:
             self._read_on_in_turn(len(data))
         if self._has_undecoded or had_undecoded or self.screening is not None:
@@ -558,12 +561,19 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _message(self, payload: bytes | bytearray) -> None:
         """Serve one message; that of an untrusted caller is screened first."""
-        if untrusted_account(self.node, self.caller):
+        if self.is_charged and self._may_skip_turn(payload):
+            self._control_frames += 1
+            self.serve_screened(payload)
+        elif untrusted_account(self.node, self.caller):
             self.is_charged = True
             self.screening = Screening(self, payload, self._serving.params.kinds)
             self.screening.advance()
         else:
             self.serve_trusted(payload)
+
+    def _may_skip_turn(self, payload: bytes | bytearray) -> bool:
+        has_allowance = self.is_greeted and self._control_frames < PROMPT_PINGS_MAX
+        return has_allowance and is_lone_ping(self, payload)
 
     def has_fewer_pending(self, most: int) -> bool:
         """Return whether so few requests are unanswered that another one may be screened."""

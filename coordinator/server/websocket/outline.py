@@ -5,6 +5,7 @@ The decoder skips whatever a struct has no field for, and builds nothing from it
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import takewhile
 from typing import Annotated, Any, Final
 
@@ -23,6 +24,12 @@ _FirstRequests: Any = msgspec.defstruct("_FirstRequests", _FIELDS, array_like=Tr
 class _Frame(Struct, array_like=True):
     floor: int
     requests: _FirstRequests
+    sent_ms: int = 0
+
+
+class _SmallFrame(Struct, array_like=True):
+    floor: int
+    requests: list[Raw]
     sent_ms: int = 0
 
 
@@ -53,7 +60,12 @@ class Outline:
     def __init__(self, payload: bytes | bytearray, *, is_binary: bool, is_named: bool) -> None:
         self._encoding: Any = msgspec.msgpack if is_binary else msgspec.json
         self._envelope: tuple[int, int] | None = None
-        if not is_named:
+        found: Sequence[Raw]
+        if not is_named and len(payload) <= WHOLE_REQUESTS:  # A request has at least one byte.
+            small = self._encoding.decode(payload, type=_SmallFrame)
+            self._envelope = small.floor, small.sent_ms
+            found = small.requests
+        elif not is_named:
             frame = self._encoding.decode(payload, type=_Frame)
             self._envelope = frame.floor, frame.sent_ms
             found = msgspec.structs.astuple(frame.requests)

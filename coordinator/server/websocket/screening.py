@@ -35,6 +35,10 @@ SMALL_SUBSCRIPTION_BYTES: Final = 512
 SUBSCRIPTIONS_PER_STEP: Final = 16
 COMMAS_MAX: Final = VISITOR_POSITIONS + 2 * MAP_MAX
 """JSON takes time for each element, so commas are counted first. This leaves room for a filter."""
+PING_BYTES_MAX: Final = 128
+PROMPT_PINGS_MAX: Final = 8
+"""So many pings between two of the member's own are answered without waiting for a turn. A client
+whose ping waits leaves the member, and its reconnection makes the wait longer for everybody."""
 STEP_SECONDS: Final = 0.0001
 """An estimate of what a request costs outside its turn, in which it is read and answered."""
 
@@ -48,6 +52,18 @@ def _is_small_subscription(outline: Outline) -> bool:
     except DECODE_ERRORS:
         return False
     return operation in ("topics.subscribe", "topics.listen")
+
+
+def is_lone_ping(connection: WebSocketConnection, payload: bytes | bytearray) -> bool:
+    """Return whether a message has a ping and nothing else."""
+    if len(payload) > PING_BYTES_MAX or b"ping" not in payload:
+        return False
+    is_binary, is_named = connection.codec.binary, connection.named is not None
+    try:
+        outline = Outline(payload, is_binary=is_binary, is_named=is_named)
+        return len(outline.requests) == 1 and outline.head()[1] == "ping"
+    except DECODE_ERRORS:
+        return False
 
 
 class Screening:

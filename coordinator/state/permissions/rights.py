@@ -36,7 +36,10 @@ if TYPE_CHECKING:
     from coordinator.state.permissions.store import AuthStore
 
 RIGHTS_MAX: Final = 4096
-"""Limit on the callers, and on the sets of roles, whose rights are cached."""
+"""Limit on the sets of roles whose rights are cached."""
+CALLERS_MAX: Final = 10_240
+"""The same for callers. It exceeds the default limit on connections, each of which may have its own
+user. Otherwise, their regular pings would miss the cache every time."""
 
 Interval = tuple[bytes, bytes | None]
 """From the first key up to but not including the second; None for every key from there on."""
@@ -328,7 +331,7 @@ def _key_of(store: AuthStore, scope: str) -> ApiKeyRecord | None:
 def _compute_rights(store: AuthStore, actor: str, scope: str) -> Rights:
     """Find a caller's rights by its roles, and cache them."""
     rights = _rights_of_roles(store, tuple(caller_roles(store, actor, scope))).of_user(actor)
-    if len(store.rights) >= RIGHTS_MAX:
+    if len(store.rights) >= CALLERS_MAX:
         store.rights.clear()
     store.rights[actor, scope] = rights
     return rights

@@ -10,6 +10,7 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,7 +19,10 @@ import uvloop
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.issuing import CLIENT
 from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, TlsListener
+from coordinator_sdk import TLS
+from coordinator_sdk._connection.tls import TlsContexts
 from tests.net.tls.authority import Authority
+from tests.support.waiting import until
 
 HANGING_SECONDS = 10
 """Only ends a test that hangs."""
@@ -250,9 +254,9 @@ def test_the_oldest_silent_connection_is_evicted(run: Run, tmp_path: Path) -> No
     run(scene())
 
 
-def greeted(one: ListeningPort, count: int) -> list[socket.socket]:
+def greeted(one: ListeningPort, count: int, context=None) -> list[socket.socket]:
     """Connect clients and send their first TLS message, before the listener's loop runs again."""
-    clients, context = [], one.context()
+    clients, context = [], context or one.context()
     for _ in range(count):
         outgoing = ssl.MemoryBIO()
         with pytest.raises(ssl.SSLWantReadError):
@@ -296,5 +300,29 @@ def test_a_client_that_has_left_costs_no_handshake(tmp_path: Path, run) -> None:
             await echo(reader, writer, b"still here")
             writer.close()
             assert (hellos, one.warnings) == ([None], [])
+
+    run(scene())
+
+
+@pytest.mark.parametrize("pending_max", [100, 10])
+def test_a_client_without_a_member_overtakes_waiting_standbys(tmp_path, run, pending_max) -> None:
+    """If there is no room for it, a standby gives way."""
+
+    async def scene() -> None:
+        turns = asyncio.Queue()
+        async with listening(tmp_path, in_turn=turns.put_nowait, pending_max=pending_max) as one:
+            contexts = TlsContexts(TLS(ca=one.authority.file)).for_standbys
+            standbys = greeted(one, 10, contexts.context(SimpleNamespace(secure=True)))
+            await until(lambda: len(one.listener._standbys) == 10)
+            clients = [*standbys, *greeted(one, 1)]
+            await until(lambda: one.listener._queue)
+            watched = [standbys[0], clients[-1]]
+            (await turns.get())()
+            await until(lambda: select.select(watched, [], [], 0)[0] == watched[1:])
+            (await turns.get())()
+            await until(lambda: select.select(watched, [], [], 0)[0] == watched)
+            assert one.warnings == []
+            for client in clients:
+                client.close()
 
     run(scene())
