@@ -342,9 +342,12 @@ class Child:
         ended = asyncio.ensure_future(self.wait())
         try:
             while (later := await _next_signal(queue, ended)) is not None:
-                if later == signal.SIGTERM and before_stop and received == {signal.SIGHUP}:
+                if later == signal.SIGTERM and received == {signal.SIGHUP}:
                     received.add(later)  # A reload has ended only the script around the server.
-                    await self._terminate_after(before_stop)
+                    if before_stop is None:
+                        self.send(later)
+                    else:
+                        await self._terminate_after(before_stop)
                 elif later in (signal.SIGINT, signal.SIGTERM) and received & set(STOPPING_SIGNALS):
                     await self.stop(0)
                 else:

@@ -161,7 +161,7 @@ def _teardowns(item: pytest.Item) -> Teardowns:
     from .testing._teardowns import Teardowns
 
     fixtures = item.config.stash.get(_FIXTURES, None) or ()
-    return Teardowns(fixtures, getattr(item, "function", None))
+    return Teardowns(fixtures, item)
 
 
 def _fail_on_leaks(item: pytest.Item, held: Mapping[Dependent, str]) -> None:

@@ -289,6 +289,15 @@ def test_sigint_stops_a_command_that_a_script_started_in_the_background(
         block_until("SIGINT", (tmp_path / "step.SIGINT").exists)
 
 
+def test_a_step_that_survived_a_reload_is_stopped_gracefully(ctl: Ctl, tmp_path: Path) -> None:
+    row = Row("step; true", to_process(SIGHUP), 129)
+    with started(row, ctl, tmp_path, uuid4().hex) as job:
+        row.action(job)
+        block_until("SIGHUP", (tmp_path / "step.SIGHUP").exists)
+        to_process(SIGTERM)(job)
+        block_until("SIGTERM", (tmp_path / "step.SIGTERM").exists)
+
+
 def test_the_exit_code_survives_an_ignored_sigchld(ctl: Ctl) -> None:
     ignore = "import os, signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN)"
     launcher = [sys.executable, "-IS", "-c", f"{ignore}; os.execv(sys.argv[1], sys.argv[1:])"]

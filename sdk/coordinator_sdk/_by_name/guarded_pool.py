@@ -3,12 +3,11 @@
 Such a transport cannot be copied for each name, as in `pools`. It normally follows a hint, and then
 has separate connections for each name. httpx's ``trace`` extension checks that: it reports each
 handshake, and the moment before a request is written. It does not say which connection is reused.
-So if the hint is lost, and the address has a connection for another name, a request accepts only a
-new one:
+So if the hint is lost, and the address has a connection whose certificate lacks a request's name,
+that request accepts only a new one:
 
 - An HTTP/1.1 connection is closed when a request refuses it, and the request is tried again.
-- An HTTP/2 connection stays open, so the request fails, unless the connection's certificate is
-  valid for its name too. HTTP/2 allows that reuse (RFC 9113, section 9.1.1).
+- An HTTP/2 connection stays open, so the request fails.
 """
 
 from __future__ import annotations
@@ -134,8 +133,7 @@ class _Check:
         candidates = [each for each in candidates if each.is_open()]
         if has_pool_hint(core_request) and any(each.name == name for each in candidates):
             return None
-        if self.is_http2:
-            candidates = [each for each in candidates if not each.is_valid_for(name)]
+        candidates = [each for each in candidates if not each.is_valid_for(name)]
         return next((each for each in candidates if each.name != name), None)
 
 

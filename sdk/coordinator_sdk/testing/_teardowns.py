@@ -22,10 +22,13 @@ _OPAQUE_PACKAGES = frozenset(
 class Teardowns:
     """The teardown code of fixtures that has yet to run."""
 
-    def __init__(self, fixtures: Iterable[Any], test: object) -> None:
-        """Take pytest's definitions of the fixtures, and the test's function if it has one."""
+    def __init__(self, fixtures: Iterable[Any], item: Any) -> None:
+        """Take pytest's definitions of the fixtures, and the running test."""
+        test = getattr(item, "function", None)
         self._test = getattr(inspect.unwrap(test), "__code__", None) if callable(test) else None
-        self._roots: list[object] = []
+        # Pytest keeps what a test has passed to `request.addfinalizer` on this private stack.
+        stack = getattr(getattr(item.session, "_setupstate", None), "stack", {})
+        self._roots: list[object] = [stack.get(item)]
         self._factories: set[CodeType] = set()
         for fixture in fixtures:
             finalizers = getattr(fixture, "_finalizers", ())  # Pytest has no public name for them.

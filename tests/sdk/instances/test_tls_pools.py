@@ -77,7 +77,7 @@ def test_concurrent_requests_never_take_the_connection_of_another_name(site, cli
         list(threads.map(call, (*NAMES, "absent") * 5))
 
 
-async def test_an_asynchronous_transport_keeps_names_apart(site, has_inner):
+async def test_an_asynchronous_transport_keeps_names_apart(site, has_inner, request):
     client, events = Client("http://127.0.0.1:1"), []
     transport = site.transport(client, site.inner(httpx.AsyncHTTPTransport) if has_inner else None)
 
@@ -87,7 +87,9 @@ async def test_an_asynchronous_transport_keeps_names_apart(site, has_inner):
     async with httpx.AsyncClient(transport=transport, timeout=20) as http:
         for service in ("web", "web", "billing", "billing"):
             await http.get(f"https://{service}/", extensions={"trace": trace})
-        assert list(site.handshakes.values()) == ["web", "billing"]
+        # Without the hint, names share a connection whose certificate has both of them.
+        is_shared = request.node.callspec.id == "inner-without-hint"
+        assert list(site.handshakes.values()) == (["web"] if is_shared else ["web", "billing"])
         assert events.count("http11.send_request_headers.complete") == 4
         with pytest.raises(httpx.ConnectError, match="(?i)hostname"):
             await http.get("https://absent/")

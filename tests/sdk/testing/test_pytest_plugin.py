@@ -270,6 +270,9 @@ def test_fixtures_release_later(factory, cleanup):
     cleanup.enter_context(client.locks.lock("kept"))
     cleanup.callback(client.services.register("kept", port=1, address="a").deregister)
 
+def test_a_finalizer_releases_later(browser, request):
+    request.addfinalizer(client.locks.lock("finalized").acquire().release)
+
 def test_leak_in_a_test_with_such_fixtures(factory, cleanup):
     client.locks.lock("plain").acquire()
 
@@ -348,7 +351,7 @@ def test_an_application_that_outlives_the_test_is_no_leak(project: pytest.Pytest
         ),
     )
     result = project.runpytest_subprocess(*SHARED, "-o", "asyncio_mode=strict", "-rf")
-    result.assert_outcomes(passed=10, failed=5)
+    result.assert_outcomes(passed=11, failed=5)
     failed = [line for line in result.outlines if line.startswith("FAILED")]
     assert all("::test_leak_in_a" in line for line in failed)
     for name in ("plain", "route", "own thread", "own task"):
