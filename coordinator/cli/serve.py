@@ -314,7 +314,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
             return 0
         app = build_app(node, domains)
         server = Server(app, app.state.serving, sockets, probe_sockets)
-        collect_on_ticks(node)
+        collect_on_ticks(node, app.state.serving.websockets)
         await server.startup()
         serving = asyncio.ensure_future(server.until_stopped())
         ended = asyncio.ensure_future(node.stopped.wait())

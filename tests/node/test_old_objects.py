@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import json
 import subprocess
@@ -125,3 +126,19 @@ async def test_keys_old_versions_leases_and_deadlines_count_as_records(tmp_path:
         assert collector.count_records(member.node) == before + 4
         member.node.replica.clock.stop_leading()
         assert collector.count_records(member.node) == before + 3
+
+
+@pytest.mark.medium
+async def test_connections_account_for_the_memory_that_they_take(tmp_path: Path) -> None:
+    """The clients' side is included here, which stands in for TLS and a stream."""
+    async with running(tmp_path) as member, contextlib.AsyncExitStack() as sockets:
+
+        def unexplained_blocks() -> int:
+            records = collector.count_records(member.node, member.serving.websockets)
+            return sys.getallocatedblocks() - records * BLOCKS_PER_RECORD_MAX
+
+        await sockets.enter_async_context(member.web_socket())
+        before = unexplained_blocks()
+        for _ in range(30):
+            await sockets.enter_async_context(member.web_socket())
+        assert unexplained_blocks() <= before

@@ -18,13 +18,27 @@ from coordinator.node.clients.untrusted_turns import (
 
 async def test_cheap_work_overtakes_another_accounts_costly_work() -> None:
     done: list[str] = []
-    turns = UntrustedTurns(lambda: done.count("costly") * 2 * SLICE_SECONDS)
+
+    def clock() -> float:
+        return done.count("costly") * 2 * SLICE_SECONDS
+
+    turns = UntrustedTurns(clock, clock)
     for account in ["costly"] * 5 + ["cheap"] * 3:
         turns.run(account, partial(done.append, account))
     assert done == ["costly"]  # The rest waits while other clients are served.
     await turns.wait("costly", 0)
     assert done[-3:] == ["costly"] * 3
     assert len(done) == 8
+
+
+async def test_an_account_does_not_pay_for_the_wait_for_a_core() -> None:
+    done: list[str] = []
+    turns = UntrustedTurns(lambda: 0.1 * ("unlucky" in done), lambda: 0.001 * len(done))
+    turns.charge(SLICE_SECONDS)
+    for account in ["unlucky"] * 2 + ["other"] * 5:
+        turns.run(account, partial(done.append, account))
+    await turns.wait("other", 0)
+    assert done[:4].count("unlucky") == 2
 
 
 async def test_a_flow_of_new_accounts_does_not_starve_an_older_one() -> None:

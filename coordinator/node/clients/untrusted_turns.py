@@ -127,12 +127,13 @@ class UntrustedTurns:
             del self._queues[account]
             return
         before_s = self._spent_s
-        began_s = self._clock()
+        began_s, processor_began_s = self._clock(), self._processor_clock()
         try:
             queue.popleft()()
         finally:
+            # Waiting for a core is not the account's fault, and would put it behind a whole crowd.
+            cost_s = self._spent_s - before_s + self._processor_clock() - processor_began_s
             self._spent_s += self._clock() - began_s
-            cost_s = self._spent_s - before_s
             heapq.heappush(self._order, (used_s + cost_s, next(self._arrivals), account))
             # Otherwise a steady flow of new accounts would keep the older ones waiting for good.
             self._start_s += cost_s / len(self._order)

@@ -6,6 +6,7 @@ answered, because one of them may be the login that allows it.
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.checks import MAP_MAX
@@ -39,6 +40,8 @@ PING_BYTES_MAX: Final = 128
 PROMPT_PINGS_MAX: Final = 8
 """So many pings between two of the member's own are answered without waiting for a turn. A client
 whose ping waits leaves the member, and its reconnection makes the wait longer for everybody."""
+WAITING_RECEIPT_SECONDS: Final = 3.0
+"""How often a client hears from the member while a message waits here, and its pings behind it."""
 STEP_SECONDS: Final = 0.0001
 """An estimate of what a request costs outside its turn, in which it is read and answered."""
 
@@ -88,6 +91,7 @@ class Screening:
         self._is_scheduled = False
         self._has_caught_up = False
         self._read_error: CoordinatorError | None = None
+        self._receipt: asyncio.TimerHandle | None = None
 
     def advance(self) -> None:
         """Queue the next step, unless it has to wait for answers."""
@@ -102,6 +106,16 @@ class Screening:
         elif connection.has_fewer_pending(self._pending_max()):
             self._is_scheduled = True
             node.untrusted_turns.run(account, self._step)
+            if self._receipt is None and connection.screening is self and connection.is_greeted:
+                loop = asyncio.get_running_loop()
+                self._receipt = loop.call_later(WAITING_RECEIPT_SECONDS, self._send_receipt)
+
+    def _send_receipt(self) -> None:
+        self._receipt = None
+        if self._is_scheduled:
+            loop = asyncio.get_running_loop()
+            self._receipt = loop.call_later(WAITING_RECEIPT_SECONDS, self._send_receipt)
+            self._connection.announce()
 
     def _pending_max(self) -> int:
         """Return the number of unanswered requests at which the next step has to wait."""
@@ -119,6 +133,8 @@ class Screening:
         """Free the message, although a step may still be queued."""
         self.payload = b""
         self._outline = None
+        if self._receipt is not None:
+            self._receipt.cancel()
 
     def _step(self) -> None:
         connection = self._connection

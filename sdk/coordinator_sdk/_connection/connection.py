@@ -306,7 +306,7 @@ class ClusterConnection(LoopBound):
             header, items = MSGPACK.decode_frame(data)
         except DECODE_ERRORS as error:
             raise ConnectionLost(f"the server sent invalid data: {error}") from None
-        if not items:  # This is how a member confirms that an upload is still arriving.
+        if not items:  # This is how a member confirms that a request is arriving or queued.
             self.conversation.note_slow_transfer(at)
         self.conversation.receive(header, items, at)
         if header.leaderless_ms or self._leader_search.since or self.conversation.is_forgotten:
@@ -447,15 +447,13 @@ class ClusterConnection(LoopBound):
         if self._leader_search.since:  # The leader search is already looking for one.
             return
         serving_at = 0.0
-        detects_stalls = self.hello is not None and STALL_DETECTION in self.hello.features
-        if self.renewals and detects_stalls:
+        if self.renewals and self.hello is not None and STALL_DETECTION in self.hello.features:
             # While such a member renews leases, no other one would be faster. A move would risk
             # the leases, because a greeting waits for a commit, as the slow call does.
             serving_at = self.renewals.renewed_at
             if self.conversation.has_slow_call(at):
                 self.renewals.renew_early(at, SLOW_CALL_SECONDS)
-        is_stuck = self.conversation.stuck(at, serving_at, detects_stalls=detects_stalls)
-        is_stuck = is_stuck or self.renewals.is_failing
+        is_stuck = self.conversation.stuck(at, serving_at) or self.renewals.is_failing
         # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
         is_at_risk = self.renewals.is_about_to_fail(at)
         if is_stuck and self.conversation.is_forgotten:
@@ -572,6 +570,9 @@ class ClusterConnection(LoopBound):
                 self.standby.note_loss(socket.endpoint)
                 if prepared := self.standby.endpoint or self.lines.reusable_endpoint():
                     self._rotation.choose(prepared)
+                elif socket.was_sent_away and self._rotation.is_member(socket.endpoint):
+                    # In a rolling restart, the next endpoint is often the next one to stop.
+                    self._rotation.choose(self.standby.best_other())
                 else:
                     self._rotation.fail_over()
                 rounds = 1

@@ -186,6 +186,11 @@ class Standby:
         recent = {one: until for one, until in self._awaited_until.items() if until > now()}
         self._awaited_until = {**recent, endpoint: now() + RESTART_SECONDS}
 
+    def best_other(self) -> Endpoint:
+        """Return where the standby belongs; the current endpoint if there is no other."""
+        current = self._rotation.current()
+        return next((one for one in self._ranking() if one != current), current)
+
     def _homes(self) -> list[Endpoint]:
         """Return the endpoints to which the client may move while its connection works."""
         return {"given": self._rotation.given, "all": self._rotation.all, "none": []}[self._spread]

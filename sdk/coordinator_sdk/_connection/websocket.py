@@ -168,6 +168,12 @@ class WebSocket(asyncio.Protocol):
     # ------------------------------------------------------------- the owner's side
 
     @property
+    def was_sent_away(self) -> bool:
+        """Whether the member has closed the connection, and asked the client to use another."""
+        close = self._core.close_rcvd
+        return close is not None and close.code == CloseCode.SERVICE_RESTART
+
+    @property
     def own_address(self) -> str:
         """The local address of the socket; empty without a connection."""
         name = None if self._transport is None else self._transport.get_extra_info("sockname")

@@ -568,16 +568,20 @@ for (const [title, fault, leavesAtMs] of [
   });
 }
 
-test("a subscription keeps its place at a busy member", async (t) => {
-  const { members: [member], pass, register } = simulate(t);
-  Object.assign(member, { ttlMs: 90_000, refusals: { "topics.subscribe": "", "leases.keepalive": "" } });
-  const client = await register([member.url]);
-  const { hello } = client.connection;
-  client.topics.subscribe("news").catch(() => {});
-  await pass(15_000);
-  assert.equal(client.connection.hello, hello);
-  await pass(2000);
-  assert.notEqual(client.connection.hello, hello);
+test("a client without a standby does not run ahead of a rolling restart", async (t) => {
+  const { members, urls, pass, open } = simulate(t);
+  const connection = open({ spread: "none" });
+  await pass(500);
+  for (const member of members.slice(0, 2)) {
+    assert.equal(connection.endpoint, member.url);
+    const data = JSON.stringify({ type: "closing", header: { members: 1 }, endpoints: urls });
+    for (const socket of member.sockets) {
+      socket.onmessage({ data });
+      socket.close();
+    }
+    await pass(1000);
+  }
+  assert.equal(connection.endpoint, urls[0]);
 });
 
 test("a blocked event loop does not use up the timeout of connecting, and is named if it lasts", async (t) => {

@@ -9,6 +9,7 @@ from coordinator.server.websocket.screening import PROMPT_PINGS_MAX
 from coordinator_sdk.protocol.cluster import Hello, Ping
 from coordinator_sdk.protocol.codec import JSON, MSGPACK
 from coordinator_sdk.protocol.frames import Result
+from coordinator_sdk.protocol.topics import TopicList
 from tests.api.limits.visitors import bearer, outcome, site
 from tests.support.waiting import until
 
@@ -51,3 +52,11 @@ async def test_a_hello_that_waits_for_its_turn_gets_one_more_interval(tmp_path, 
         assert connection.is_closed
         with pytest.raises(ConnectionClosed):
             await socket.item()
+
+
+async def test_a_visitor_whose_request_waits_hears_from_the_member(tmp_path, monkeypatch):
+    async with site(tmp_path) as server, server.socket("al") as socket:
+        hold_turns(server.member, monkeypatch)
+        await socket.send(TopicList("default"))
+        _, items = socket.codec.decode_frame(await socket.inner.recv())
+        assert not items

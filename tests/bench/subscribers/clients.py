@@ -31,6 +31,7 @@ class Subscribers(Share):
         self.tokens: list[str] = []
         self._patterns: list[list[str]] = []
         self._arrivals: list[tuple[int, float]] = []
+        self._unrecovered: list[Any] = []
         self._longest_lag_s = 0.0
         self.spawn(self._measure_lag())
 
@@ -72,8 +73,16 @@ class Subscribers(Share):
         del self._arrivals[:ARRIVALS_PER_ANSWER]
         return oldest
 
+    async def expect_recovery(self) -> None:
+        """Count each client as recovered only once it has been seen subscribed after this call.
+
+        They need not be subscribed at the same instant, because some are always rebalancing.
+        """
+        self._unrecovered = list(self.clients.values())
+
     async def status(self) -> Counter[str]:
-        return self.counts + Counter(subscribed=sum(map(self.is_subscribed, self.clients.values())))
+        self._unrecovered = [one for one in self._unrecovered if not self.is_subscribed(one)]
+        return self.counts + Counter(recovered=len(self.clients) - len(self._unrecovered))
 
     def is_subscribed(self, client: Any) -> bool:
         """Return whether a client is connected, and has reopened its subscriptions."""

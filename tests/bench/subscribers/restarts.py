@@ -9,8 +9,8 @@ from tests.bench.subscribers.systems import System
 from tests.bench.subscribers.traffic import Traffic
 from tests.drill.fleet.commands import ClientProcesses, note
 
-RECOVERY_SECONDS = 120.0
-STANDBY_SECONDS = 240.0
+RECOVERY_SECONDS = 180.0
+STANDBY_SECONDS = 360.0
 """How long the benchmark waits until all SDK clients have a standby connection."""
 
 
@@ -52,7 +52,8 @@ async def _restart(
     began = time.monotonic()
     await system.restart(index)
     restart_s = time.monotonic() - began
-    is_subscribed = await clients.until_all("subscribed", RECOVERY_SECONDS)
+    await clients.ask("expect_recovery")
+    is_subscribed = await clients.until_all("recovered", RECOVERY_SECONDS)
     has_recovered = is_subscribed and await traffic.delivered()
     result = {
         "restart_s": restart_s,

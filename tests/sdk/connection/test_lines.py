@@ -144,3 +144,16 @@ def test_only_the_standby_marks_its_handshake_as_not_urgent(monkeypatch: pytest.
         assert offers == {members[0].url: (), members[1].url: ("http/1.1", "coordinator-standby")}
 
     play(scene)
+
+
+def test_a_client_without_a_standby_does_not_run_ahead_of_a_rolling_restart():
+    async def scene(members: list[Member]) -> None:
+        async with client_of(members) as client:
+            for successor in (members[1], members[0]):
+                socket = client._link._socket
+                socket.data_received(b"\x88\x02" + (1012).to_bytes(2))
+                socket.abort(ConnectionError())
+                await asyncio.sleep(1)
+                assert client.endpoint == successor.url
+
+    play(scene)

@@ -109,6 +109,8 @@ export class Connection {
   #authentication: Authentication;
   #state: ConnectionState = "connecting";
   #error: CoordinatorError | undefined;
+  /** The last line whose member announced that it would close it. */
+  #dismissed: Line | undefined;
   #line: Line | undefined;
   #hello: Result<"hello"> | undefined;
   #header: Header | undefined;
@@ -424,7 +426,8 @@ export class Connection {
 
     if (message.type === "result") this.#conversation.onResult(message.id, message.result, message.revision);
     else if (message.type === "item") this.#conversation.onItem(message.id, message.item);
-    // This is how a member confirms that an upload is still arriving.
+    else if (message.type === "closing") this.#dismissed = line;
+    // This is how a member confirms that a request is arriving or queued.
     else if (message.type === "header") this.#conversation.busyAt = now();
     else if (message.type === "error" && message.id !== null) {
       const { code, message: text, details } = message.error;
@@ -497,7 +500,7 @@ export class Connection {
     const leaderlessMs = this.#header?.leaderless_ms;
     const servingAt = this.#detectsStalls ? this.#conversation.renewedAt : -Infinity;
     if (leaderlessMs) this.#standby.search(leaderlessMs + performance.now() - this.#heardAt);
-    else if (this.#conversation.checkStuck(servingAt, this.#detectsStalls) && this.endpoints.length > 1) this.failOver();
+    else if (this.#conversation.checkStuck(servingAt) && this.endpoints.length > 1) this.failOver();
     else this.#standby.tick();
     this.#checkSilence();
     this.#flushSoon();
@@ -601,9 +604,11 @@ export class Connection {
 
   /** Fail over to the standby, even if it is still opening, or else to the next endpoint. */
   #onLost(error: CoordinatorError): void {
+    // In a rolling restart, the next endpoint is often the next one to stop.
+    const preferred = this.#line && this.#line === this.#dismissed ? this.#standby.bestOther : undefined;
     this.#disconnect(error);
     this.#standby.noteLoss(this.endpoint);
-    const prepared = this.#standby.endpoint ?? this.#standby.openingEndpoint;
+    const prepared = this.#standby.endpoint ?? this.#standby.openingEndpoint ?? preferred;
     if (prepared) this.#endpoints.current = prepared;
     else this.#endpoints.advance();
     // The short random pause spreads the clients that have lost the same member.

@@ -95,6 +95,11 @@ export class Standby {
     return [...this.#probes.values()].find((line) => !line.error)?.endpoint;
   }
 
+  /** Where the standby belongs; undefined if there is no other endpoint. */
+  get bestOther(): string | undefined {
+    return this.#ranking().find((endpoint) => endpoint !== this.#endpoints.current);
+  }
+
   /** Where the client should move once its calls in flight are answered; undefined if it should stay. */
   get destination(): string | undefined {
     return this.#moveUntil && now() < this.#moveUntil && this.#host.mayMove() ? this.endpoint : undefined;
