@@ -447,13 +447,15 @@ class ClusterConnection(LoopBound):
         if self._leader_search.since:  # The leader search is already looking for one.
             return
         serving_at = 0.0
-        if self.renewals and self.hello is not None and STALL_DETECTION in self.hello.features:
+        detects_stalls = self.hello is not None and STALL_DETECTION in self.hello.features
+        if self.renewals and detects_stalls:
             # While such a member renews leases, no other one would be faster. A move would risk
             # the leases, because a greeting waits for a commit, as the slow call does.
             serving_at = self.renewals.renewed_at
             if self.conversation.has_slow_call(at):
                 self.renewals.renew_early(at, SLOW_CALL_SECONDS)
-        is_stuck = self.conversation.stuck(at, serving_at) or self.renewals.is_failing
+        is_stuck = self.conversation.stuck(at, serving_at, detects_stalls=detects_stalls)
+        is_stuck = is_stuck or self.renewals.is_failing
         # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
         is_at_risk = self.renewals.is_about_to_fail(at)
         if is_stuck and self.conversation.is_forgotten:

@@ -69,6 +69,9 @@ STUCK_SECONDS = 4.0
 """How long a live member may leave a call unanswered before the client tries another: the member
 may be cut off from the rest. Doubled after each move."""
 STUCK_DOUBLINGS_MAX = 4
+STUCK_OPENING_SECONDS = 16.0
+"""The least wait for a stream at a member that detects its own stalls. Streams open slowly when a
+crowd reconnects, and a client that moved on would only join the end of another member's queue."""
 STUCK_SECONDS_MAX = 64.0
 """After this long, a call is stuck even at a member that is known to serve."""
 SLOW_CALL_SECONDS = STUCK_SECONDS / 2
@@ -700,7 +703,7 @@ class Conversation:
         cutoff = now - SLOW_CALL_SECONDS
         return any(one.mode != NO_RETRY and one.sent_at <= cutoff for one in self._calls.values())
 
-    def stuck(self, now: float, serving_at: float = 0.0) -> bool:
+    def stuck(self, now: float, serving_at: float = 0.0, *, detects_stalls: bool = False) -> bool:
         """Whether the member has left calls unanswered for too long; counts a move for each.
 
         The wait restarts at ``serving_at``, when the member was last known to serve.
@@ -708,6 +711,8 @@ class Conversation:
         is_stuck = False
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
+            if detects_stalls and call.stream is not None and call.mode != CHANGE:
+                limit = max(limit, STUCK_OPENING_SECONDS)
             waited = now - max(call.sent_at, self._unhindered_since)
             if call.mode == NO_RETRY or waited < limit:
                 continue

@@ -66,6 +66,7 @@ class Line:
         self._answer: asyncio.Future[HelloResult | None] | None = None
         self._is_closed = False
         self._limit = handshake_limit(endpoint, is_standby=not is_urgent)
+        self._urgent_limit = handshake_limit(endpoint, is_standby=False)
         contexts = connection.tls_contexts if is_urgent else connection.tls_contexts.for_standbys
         self._dialing = asyncio.create_task(
             self._dial(contexts, tcp_s), name="coordinator-handshake"
@@ -80,9 +81,15 @@ class Line:
     async def _dial(self, contexts: TlsContexts, tcp_s: float) -> None:
         endpoint = self.socket.endpoint
         try:
-            async with self._limit, asyncio.timeout(max(tcp_s, ATTEMPT_SECONDS_MAX)):
+            async with self._limit:
+                if self._limit is not self._urgent_limit:
+                    # The member cannot put attempts first that are still queued in this process.
+                    await self._urgent_limit.acquire()
+                    self._urgent_limit.release()
                 self.has_begun = True
-                await self.socket.dial(contexts.context(endpoint), contexts.name(endpoint), tcp_s)
+                context, name = contexts.context(endpoint), contexts.name(endpoint)
+                async with asyncio.timeout(max(tcp_s, ATTEMPT_SECONDS_MAX)):
+                    await self.socket.dial(context, name, tcp_s)
                 self._limit.advanced_at = now()
         except BaseException:
             self._abort()
@@ -93,7 +100,8 @@ class Line:
         while not self._dialing.done():
             began = now()
             await asyncio.wait([self._dialing], timeout=ATTEMPT_SECONDS_MAX)
-            if self.is_alive and not self.has_begun and self._limit.advanced_at < began:
+            advanced_at = max(self._limit.advanced_at, self._urgent_limit.advanced_at)
+            if self.is_alive and not self.has_begun and advanced_at < began:
                 raise TimeoutError  # The member answers none of the handshakes in the queue.
         if self._dialing.cancelled():
             raise ConnectionLost("the connection was not established")

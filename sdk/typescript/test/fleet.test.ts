@@ -584,6 +584,18 @@ test("a client without a standby does not run ahead of a rolling restart", async
   assert.equal(connection.endpoint, urls[0]);
 });
 
+test("a subscription keeps its place at a busy member", async (t) => {
+  const { members: [member], pass, register } = simulate(t);
+  Object.assign(member, { ttlMs: 90_000, refusals: { "topics.subscribe": "", "leases.keepalive": "" } });
+  const client = await register([member.url]);
+  const { hello } = client.connection;
+  client.topics.subscribe("news").catch(() => {});
+  await pass(15_000);
+  assert.equal(client.connection.hello, hello);
+  await pass(2000);
+  assert.notEqual(client.connection.hello, hello);
+});
+
 test("a blocked event loop does not use up the timeout of connecting, and is named if it lasts", async (t) => {
   const { urls, pass, block } = simulate(t);
   const connecting = connect({ endpoints: urls });

@@ -665,6 +665,13 @@ def test_an_unanswered_call_counts_as_stuck() -> None:
     assert not wire.session.stuck(wire.now)
 
 
+def test_a_stream_keeps_its_place_at_a_busy_member_that_detects_stalls(wire: Wire) -> None:
+    wire.session.open(EventStream(kv.Watch(b"a"), 10))
+    wire.session.take(wire.now)
+    assert not wire.session.stuck(wire.now + 15, detects_stalls=True)
+    assert wire.session.stuck(wire.now + 17, detects_stalls=True)
+
+
 def test_a_member_that_works_off_a_backlog_of_streams_is_not_stuck(wire: Wire) -> None:
     """It is stuck only once its late answers stop."""
     for key in (b"a", b"b", b"c"):

@@ -157,3 +157,22 @@ def test_a_client_without_a_standby_does_not_run_ahead_of_a_rolling_restart():
                 assert client.endpoint == successor.url
 
     play(scene)
+
+
+@pytest.mark.medium
+def test_a_standby_waits_for_the_queued_attempts_of_its_process(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(tls.TlsContexts, "context", lambda tls_contexts, endpoint: None)
+
+    async def scene(members: list[Member]) -> None:
+        for member in members:
+            member.url = member.url.replace("http:", "https:")
+        async with client_of(members) as client:
+            crowd = [Client(members[1].url) for _ in range(60)]
+            connecting = asyncio.gather(*(one.connect() for one in crowd))
+            await asyncio.sleep(0.01)
+            await client._link.standby.open_at(client._link.endpoints[1], is_urgent=False)
+            assert all(one.connected for one in crowd)
+            await connecting
+            await asyncio.gather(*(one.close() for one in crowd))
+
+    play(scene)

@@ -500,7 +500,7 @@ export class Connection {
     const leaderlessMs = this.#header?.leaderless_ms;
     const servingAt = this.#detectsStalls ? this.#conversation.renewedAt : -Infinity;
     if (leaderlessMs) this.#standby.search(leaderlessMs + performance.now() - this.#heardAt);
-    else if (this.#conversation.checkStuck(servingAt) && this.endpoints.length > 1) this.failOver();
+    else if (this.#conversation.checkStuck(servingAt, this.#detectsStalls) && this.endpoints.length > 1) this.failOver();
     else this.#standby.tick();
     this.#checkSilence();
     this.#flushSoon();

@@ -14,6 +14,11 @@ export const WINDOW_MAX = 256;
 /** How long a member may leave a call unanswered before the client tries another; doubled after each move. */
 const STUCK_MS = 4000;
 const STUCK_DOUBLINGS_MAX = 4;
+/**
+ * The least wait for a stream at a member that detects its own stalls. Streams open slowly when a crowd reconnects, and a
+ * client that moved on would only join the end of another member's queue.
+ */
+const STUCK_OPENING_MS = 16_000;
 /** After this long, a call is stuck even at a member that is known to serve. */
 const STUCK_MS_MAX = 64_000;
 /** After this long, the client checks whether the member serves, before the call counts as stuck. */
@@ -351,11 +356,12 @@ export class Conversation {
    * Whether the member has left a call unanswered for too long; counts a move for each such call.
    * The wait restarts at `servingAt`, when the member was last known to serve.
    */
-  checkStuck(servingAt: number): boolean {
+  checkStuck(servingAt: number, detectsStalls = false): boolean {
     const time = now();
     let isStuck = false;
     for (const call of this.#byId.values()) {
-      const limit = STUCK_MS * 2 ** Math.min(call.moves, STUCK_DOUBLINGS_MAX);
+      let limit = STUCK_MS * 2 ** Math.min(call.moves, STUCK_DOUBLINGS_MAX);
+      if (detectsStalls && call.hasStream && call.request.mode === "read") limit = Math.max(limit, STUCK_OPENING_MS);
       const waited = time - Math.max(call.sentAt, this.busyAt);
       if (!call.isSent || call.request.mode === "once" || waited < limit) continue;
       if (time - servingAt >= limit || waited >= STUCK_MS_MAX) {
