@@ -572,7 +572,7 @@ class ClusterConnection(LoopBound):
                 self.standby.note_loss(socket.endpoint)
                 if prepared := self.standby.endpoint or self.lines.reusable_endpoint():
                     self._rotation.choose(prepared)
-                elif socket.was_sent_away and self._rotation.is_member(socket.endpoint):
+                elif socket.was_sent_away and not self._rotation.is_indirect(socket.endpoint):
                     # In a rolling restart, the next endpoint is often the next one to stop.
                     self._rotation.choose(self.standby.best_other())
                 else:

@@ -151,6 +151,8 @@ def test_a_client_without_a_standby_does_not_run_ahead_of_a_rolling_restart():
         async with client_of(members) as client:
             for successor in (members[1], members[0]):
                 socket = client._link._socket
+                others = [member.url for member in members if member.url != client.endpoint]
+                client._link._rotation.learn(others)  # A closing notice lists only these.
                 socket.data_received(b"\x88\x02" + (1012).to_bytes(2))
                 socket.abort(ConnectionError())
                 await asyncio.sleep(1)
