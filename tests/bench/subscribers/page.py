@@ -29,9 +29,8 @@ TITLES = {
 JUDGED: dict[str, Callable[[Result], float]] = {
     "Median latency before the restart (ms)": lambda run: run["steady"]["p50_ms"],
     "p99 latency before the restart (ms)": lambda run: run["steady"]["p99_ms"],
-    "Slowest delivery during the restart (s)": lambda run: run["slowest_s"],
 }
-"""The rows of the end users that get a verdict."""
+"""The rows of the end users that get a verdict. The others depend on the load generator."""
 
 Results = dict[str, dict[str, list[Result]]]
 """The runs by scenario and system, the oldest first."""
@@ -126,6 +125,7 @@ def _user_cells(run: Result) -> dict[str, str]:
     steady = run["steady"]
     column = {
         **{label: number(figure(run)) for label, figure in JUDGED.items()},
+        "Slowest delivery during the restart (s)": number(run["slowest_s"]),
         "Messages lost": f"{run['lost']:,}",
         "Messages repeated": f"{run['repeated']:,}",
         "Connecting all users from nothing (s)": number(run["cold_start_s"]),
