@@ -9,7 +9,9 @@ mkdir -p "${1:-.data/bench-peers}"
 folder=$(cd "${1:-.data/bench-peers}" && pwd)
 [ $# -eq 0 ] || shift
 [ $# -gt 0 ] || set -- clients etcd redis consul zookeeper
-python=${PYTHON:-python3}
+# Builds of Python differ in speed, so the peers' clients get the one that runs the SDK.
+python=$(dirname "$0")/../.venv/bin/python
+[ -x "$python" ] || python=${PYTHON:-python3}
 # This suite has the newest etcd and NATS. conda-forge has an older etcd, and no NATS.
 suite=${BENCH_DEBIAN_SUITE:-forky}
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg
@@ -53,7 +55,9 @@ from_conda_forge() {
     micromamba create --quiet --yes --prefix "$target" --override-channels --channel conda-forge "$1"
 }
 
+# The first argument names the interpreter's build, so that `fetch` notices another one.
 from_pypi() {
+    shift
     "$python" -m venv "$target" &&
         "$target/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
 }
@@ -85,7 +89,7 @@ for peer in "$@"; do
             libjackson2-core-java libjackson2-databind-java
         ;;
     clients)
-        fetch from_pypi aetcd==1.0.0 redis==8.1.0 hiredis==3.5.0 kazoo==2.11.0 uvloop psutil \
+        fetch from_pypi "$("$python" -VV)" aetcd==1.0.0 redis==8.1.0 hiredis==3.5.0 kazoo==2.11.0 uvloop psutil \
             apscheduler==4.0.0a6 aiosqlite==0.22.1 sqlalchemy==2.1.10 greenlet sniffio
         [ -d "$target" ] || exit 1
         command -v h2load >/dev/null 2>&1 ||
