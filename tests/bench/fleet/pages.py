@@ -11,7 +11,7 @@ from tests.bench.fleet.failure import AFTERMATH_SECONDS
 from tests.bench.report import ROOT, number
 
 SIZING = ROOT / "docs" / "howto" / "sizing.md"
-PERFORMANCE = ROOT / "docs" / "performance.md"
+BENCHMARKS = ROOT / "tests" / "bench" / "README.md"
 DETAILS = ROOT / "tests" / "bench" / "peers" / "README.md"
 BUSY_MAX = 0.5
 """The share of a core that a member may use in ordinary times."""
@@ -133,7 +133,7 @@ def failure(result: Result) -> str:
 def parts_of(name: str, result: Result) -> list[tuple[Path, str]]:
     """Return what one part of the benchmark writes, and into which page."""
     writers = {
-        "scale": [(SIZING, sizing), (PERFORMANCE, delivery)],
+        "scale": [(SIZING, sizing), (BENCHMARKS, delivery)],
         "consul": [(DETAILS, consul)],
         "failure": [(SIZING, failure)],
     }

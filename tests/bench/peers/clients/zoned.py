@@ -86,8 +86,10 @@ async def handover(connect: Connect, port: int, seconds: float) -> Figures:
         waiting = asyncio.gather(*map(wait, wanted))
         await asyncio.sleep(SETTLE_SECONDS)
         figures = await _sample(lambda _: grants.after(held.pop().release), seconds)
-        await asyncio.gather(waiting, *(one.release() for one in held))
-        await asyncio.gather(*(one.release() for one in wanted))
+        # Closing the clients releases the rest. After many releases at once, a waiter at a
+        # follower of etcd sometimes got no answer.
+        waiting.cancel()
+        await asyncio.gather(waiting, return_exceptions=True)
     return figures
 
 
