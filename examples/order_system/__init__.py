@@ -1,9 +1,9 @@
 """A small order system whose processes cooperate through Coordinator.
 
-- ``web``: two FastAPI instances of the service ``orders``. They register, report their health,
-  accept orders over HTTP and publish them to the topic ``orders.created``. On SIGTERM they
+- ``web``: two FastAPI instances of the service ``store``. They register, report their health,
+  accept orders over HTTP and publish them to the topic ``store.ordered``. On SIGTERM they
   drain before they exit.
-- ``backends``: simulated instances of the services ``payments`` and ``inventory``, one of
+- ``backends``: simulated instances of the services ``cards`` and ``warehouse``, one of
   which fails its health check.
 - ``worker``: a pool of three processes, which share the orders as the consumer group
   ``settlement``. Each order is settled once, even if a worker crashes.

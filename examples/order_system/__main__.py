@@ -14,8 +14,8 @@ from coordinator_sdk import Client, ConnectFailed
 
 PARTS = {
     "viewer": "viewer",
-    "orders-1": "web",
-    "orders-2": "web",
+    "store-1": "web",
+    "store-2": "web",
     "backends": "backends",
     "worker-1": "worker",
     "worker-2": "worker",

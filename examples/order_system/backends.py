@@ -1,4 +1,4 @@
-"""Simulates the instances of the services ``payments`` and ``inventory``.
+"""Simulates the instances of the services ``cards`` and ``warehouse``.
 
 They have tags and health checks like real instances, but no address, because nothing calls them.
 The check of one instance always fails, so discovery leaves that instance out.
@@ -15,14 +15,14 @@ from coordinator_sdk import Client
 from . import common
 
 INSTANCES = (
-    ("payments", "payments-1", "east", ["grpc", "stable"]),
-    ("payments", "payments-2", "west", ["grpc", "stable"]),
-    ("payments", "payments-3", "west", ["grpc", "canary"]),
-    ("inventory", "inventory-1", "east", ["http", "primary"]),
-    ("inventory", "inventory-2", "west", ["http", "replica"]),
+    ("cards", "cards-1", "east", ["grpc", "stable"]),
+    ("cards", "cards-2", "west", ["grpc", "stable"]),
+    ("cards", "cards-3", "west", ["grpc", "canary"]),
+    ("warehouse", "warehouse-1", "east", ["http", "primary"]),
+    ("warehouse", "warehouse-2", "west", ["http", "replica"]),
 )
 """The service, name, zone and tags of each instance."""
-UNHEALTHY = "payments-3"
+UNHEALTHY = "cards-3"
 
 
 async def check(instance: str) -> None:

@@ -1,4 +1,4 @@
-// A Node customer that takes each order through the services orders, invoices and shipping.
+// A Node customer that takes each order through the services store, invoices and shipping.
 // It needs the packages coordinator-sdk and undici.
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -7,6 +7,7 @@ import { connect, hasCode } from "coordinator-sdk";
 import { Agent, WebSocket } from "undici";
 
 const PAUSE_MS = 300;
+const PATHS = { store: "/orders", invoices: "/invoices", shipping: "/shipping" };
 
 const [ca, cert, key] = ["CACERT", "CERT", "KEY"]
   .map((name) => process.env[`COORDINATOR_${name}`])
@@ -24,7 +25,7 @@ async function post(service, order, lock) {
     try {
       const [instance] = await client.services.discover(service);
       if (!instance) throw new Error("no instance");
-      const response = await fetch(`http://${instance.address}:${instance.port}/${service}`, {
+      const response = await fetch(`http://${instance.address}:${instance.port}${PATHS[service]}`, {
         method: "POST",
         headers: { "content-type": "application/json" },
         body: JSON.stringify(order),
@@ -44,7 +45,7 @@ async function place(order) {
   for (;;) {
     try {
       return await client.locks.request(`carts/${order.id}`, async (lock) => {
-        for (const service of ["orders", "invoices", "shipping"]) await post(service, order, lock);
+        for (const service of Object.keys(PATHS)) await post(service, order, lock);
       });
     } catch (error) {
       if (!error.retryable && !hasCode(error, "lock_lost", "session_lost", "outcome_unknown")) throw error;

@@ -13,13 +13,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from coordinator_sdk import Client, CoordinatorError
 from coordinator_sdk.sessions import DEFAULT_TTL
 
-SERVICE = "orders"
+SERVICE = "store"
 WORKERS = "settlement"
 """The consumer group of the workers that settle orders."""
 ELECTION = "scheduler"
 STOCK_LOCK = "stock"
-CREATED = "orders.created"
-SETTLED = "orders.settled"
+CREATED = "store.ordered"
+SETTLED = "store.settled"
 REPORTS = "reports"
 
 ORDER_ID = "order"

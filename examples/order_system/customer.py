@@ -1,4 +1,4 @@
-"""Places orders with the instances of ``orders``, a few times a second."""
+"""Places orders with the instances of ``store``, a few times a second."""
 
 from __future__ import annotations
 

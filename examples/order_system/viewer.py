@@ -27,7 +27,7 @@ def show(symbol: str, text: str, colour: str = "") -> None:
 
 async def orders(client: Client) -> None:
     """Show orders as they are placed and settled."""
-    async for message in client.topics.subscribe("orders.>", name="viewer", on_gap="continue"):
+    async for message in client.topics.subscribe("store.>", name="viewer", on_gap="continue"):
         fields = content(message)
         if message.topic == common.CREATED:
             by = message.headers.get("taken-by", "?")

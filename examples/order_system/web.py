@@ -1,4 +1,4 @@
-"""An instance of the service ``orders``, which accepts orders over HTTP.
+"""An instance of the service ``store``, which accepts orders over HTTP.
 
 It registers on a free port, reports its health once a second, and drains on SIGTERM.
 """

@@ -126,9 +126,9 @@ async def test_the_demo_has_three_tagged_services_and_one_unhealthy_instance(
 ) -> None:
     """The first page of the dashboard has something of everything to show."""
     expected = {
-        "inventory": {"passing": 2},
-        "orders": {"passing": 2},
-        "payments": {"passing": 2, "critical": 1},
+        "warehouse": {"passing": 2},
+        "store": {"passing": 2},
+        "cards": {"passing": 2, "critical": 1},
     }
 
     async def is_complete() -> bool:
@@ -136,7 +136,7 @@ async def test_the_demo_has_three_tagged_services_and_one_unhealthy_instance(
 
     await ask_demo(whole_demo, "three services", is_complete)
     assert all(each.tags for each in await client.services.list())
-    (unhealthy,) = await client.services.discover("payments", statuses=["critical"])
+    (unhealthy,) = await client.services.discover("cards", statuses=["critical"])
     assert "card gateway" in unhealthy.status_reason
 
 
@@ -150,7 +150,7 @@ def is_alive(pid: int) -> bool:
 
 async def statuses_until_gone(client: Client, ready: Callable[[], None]) -> dict[str, list[str]]:
     """Follow both instances until they are gone; call ``ready`` once both take orders."""
-    shown: dict[str, list[str]] = {"orders-1": [], "orders-2": []}
+    shown: dict[str, list[str]] = {"store-1": [], "store-2": []}
     asked = False
     async for found in client.services.watch(common.SERVICE, statuses=["*"]):
         now = {one.instance: one.status for one in found}

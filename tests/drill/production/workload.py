@@ -21,7 +21,7 @@ from tests.support.waiting import block_until
 
 PERMISSIONS = {
     "orders": (
-        *("session:open", "service:register orders", f"read {common.SETTLED_PREFIX}"),
+        *("session:open", "service:register store", f"read {common.SETTLED_PREFIX}"),
         *(f"topic:publish {common.CREATED}", f"topic:subscribe {common.CREATED}"),
     ),
     "worker": (
@@ -46,7 +46,7 @@ PERMISSIONS = {
     ),
     "checkout": (
         *("session:open", "lock:acquire carts/*"),
-        *("service:read orders", "service:read invoices", "service:read shipping"),
+        *("service:read store", "service:read invoices", "service:read shipping"),
     ),
     "reader": (f"read {common.REPORT_KEY}", f"topic:subscribe {common.REPORTS}"),
 }
