@@ -135,6 +135,10 @@ def _class(name: str, level: str) -> Iterator[str]:
             methods.append((_code(signature), text))
         else:
             attributes.append((_code(member_name), _code(member.annotation), text))
+    if name == "Services":
+        adapter = kind.package["sync.Services.adapter"]
+        text = f"{_summary(adapter)} Only the synchronous client has it."
+        methods.append((_code(_signature(adapter, "adapter")), text))
     yield f"{level} {name}\n"
     yield f"{_summary(kind)} ([source](../../sdk/{kind.relative_package_filepath.as_posix()}))\n"
     yield from _table(("Method", "Description"), methods)

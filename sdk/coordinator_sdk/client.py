@@ -118,7 +118,7 @@ class Client(AsyncOnly, ExplainsAttributes):
         quotas: Limit what namespaces and key prefixes store, and read their usage.
         topics: Durable publish and subscribe.
         config: Typed configuration documents that can change while programs run.
-        discovery: Discovery tokens for bootstrapping a cluster.
+        discovery: Cluster bootstrap, not service discovery, for which you use ``services``.
         limits: Rate limits shared by all clients.
         schedules: Functions that one process of the fleet runs at each planned time.
         cluster: Members and their state.

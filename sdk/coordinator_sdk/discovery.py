@@ -1,4 +1,4 @@
-"""Discovery tokens, which let the members of a new cluster find each other."""
+"""Tokens that let a new cluster's members find each other; not service discovery."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import secrets
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
+from ._base.argument_errors import shows_usage
 from ._base.arguments import to_str_list
 from ._parts.part import ClientPart
 from .errors import InvalidRequest
@@ -46,7 +47,14 @@ def split_url(url: str) -> tuple[str, str, str]:
 
 
 class Discovery(ClientPart):
-    """Discovery; `Client.discovery`."""
+    """Cluster bootstrap, not service discovery, for which you use `Client.services`.
+
+    Its tokens let the members of a new cluster find each other. Available as `Client.discovery`.
+    """
+
+    def _attribute_hint(self, name: str) -> str:
+        hint = super()._attribute_hint(name)
+        return hint and f"for service discovery, use `client.services`; to form a cluster, {hint}"
 
     async def new(self, size: int = 3) -> str:
         """Create a token for a new cluster; it is valid for a day.
@@ -79,6 +87,7 @@ class Discovery(ClientPart):
         body = DiscoveryGet(namespace or self._namespace, token, revision)
         return await self._link.call(body)
 
+    @shows_usage("this call forms a cluster; for a service, use client.services.register()")
     async def register(
         self, token: str, member: int, name: str, peer_urls: Sequence[str]
     ) -> DiscoveryInfo:

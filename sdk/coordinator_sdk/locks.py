@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 
 from msgspec.structs import replace
 
+from ._base.argument_errors import ACQUIRE_USAGE, shows_usage
 from ._base.decorators import remembers_factory, wrap_in_async_with
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
@@ -107,6 +108,7 @@ class _Acquirable(Grant):
     _reason = ""
     _factory: Callable[[], Self]
 
+    @shows_usage(ACQUIRE_USAGE)
     async def acquire(self, timeout: Duration | None = None) -> Self:
         """Acquire the lock or permits, waiting in the queue if necessary.
 

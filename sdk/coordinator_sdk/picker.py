@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from ._base.arguments import to_str_list
-from ._base.filters import VersionFilter
+from ._base.filters import VersionFilter, to_tags
 from ._connection.clock import now as _now
 from ._connection.process import generator
 from .errors import InvalidRequest, NoInstance
@@ -106,7 +106,7 @@ class Picker:
             random: Returns a number from 0 to 1.
         """
         self._service, self._find, self._zone = service, find, zone
-        self._tags, self._version = to_str_list(tags, "tags"), version
+        self._tags, self._version = to_tags(tags), version
         self._has_version = VersionFilter(version)
         self._now, self._random = now, random
         self._lock = RLock()  # Reentrant: the garbage collector may end a `Pick` at any point.
@@ -354,7 +354,8 @@ class Picker:
         if not instances:
             return (
                 f"no instance of service {self._service!r} is registered: start one, or check the "
-                "name with `coordctl service ls`"
+                "name with `coordctl service ls`; to be called by URL, a service must be "
+                "registered in lowercase"
             )
         reasons = [
             f"{instance.instance}{f' at {host_of(instance)}' if instance.address else ''} "

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from weakref import WeakValueDictionary
 
@@ -303,6 +305,18 @@ def session_or_ttl(session: OpenSession | None, ttl: Duration) -> Session | floa
     return session
 
 
+def _warn_of_abandoned(sessions: Mapping[int, Session]) -> None:
+    """Log that instances will expire; locks are left out, as cancelled tasks still release them."""
+    titles = [each._title for session in sessions.values() for each in session._dependents]
+    if registrations := [title for title in titles if title.startswith("registration ")]:
+        logging.getLogger("coordinator_sdk").warning(
+            "the event loop is ending, so %s will expire%s: keep the loop running or register with "
+            "`coordinator_sdk.sync.Client`, and close the client when you are done",
+            registrations[0],
+            describe_also_lost(registrations[1:]),
+        )
+
+
 class Sessions:
     """Sessions; `Client.sessions`.
 
@@ -343,6 +357,7 @@ class Sessions:
         self._openings: dict[float, asyncio.Task[Session]] = {}
         self._retirements: set[asyncio.Task[None]] = set()
         self._live_sessions: dict[int, Session] = {}
+        link.on_abandoned = partial(_warn_of_abandoned, self._live_sessions)
         self.bodies: dict[object, list[Grant]] = {}
         self._lost_locks: WeakValueDictionary[tuple[int, str, str], Loss] = WeakValueDictionary()
         """The lost reentrant locks, by their holder's hash, namespace and name."""

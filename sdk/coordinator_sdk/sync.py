@@ -43,6 +43,7 @@ from . import semaphores as _semaphores
 from . import services as _services
 from . import sessions as _sessions
 from . import topics as _topics
+from ._base.argument_errors import ACQUIRE_USAGE, shows_usage
 from ._base.arguments import Duration, to_seconds
 from ._base.decorators import wrap_in_with
 from ._base.work import Work, enclosing_jobs
@@ -262,6 +263,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
     held = _HeldAttribute(bool)
 
     @documented_like(_locks._Acquirable.acquire)
+    @shows_usage(ACQUIRE_USAGE)
     def acquire(self, timeout: Duration | None = None) -> Self:
         """See the asynchronous method."""
         return self._acquire(timeout)
@@ -627,7 +629,8 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
 
         Args:
             zone: The zone of this process; instances in it are preferred.
-            disk: A folder in which to store the instances; see `transport`.
+            disk: A folder in which to store the instances, so that a client with
+                ``connect_timeout=0`` can start while the cluster is unreachable.
             tags: Only instances that match are called; see `discover`.
             version: Only instances that match are called; see `discover`.
             keep_expired: See `transport`.
@@ -790,6 +793,9 @@ class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
 @documented_like(_discovery.Discovery)
 class Discovery(SyncWrapper[_discovery.Discovery], covers=_discovery.Discovery):
     """See `coordinator_sdk.discovery.Discovery`."""
+
+    def _attribute_hint(self, name: str) -> str:
+        return super()._attribute_hint(name) and self._wrapped._attribute_hint(name)
 
 
 @documented_like(_config.Configuration)

@@ -2090,7 +2090,8 @@ class Services:
 
         Args:
             zone: The zone of this process; instances in it are preferred.
-            disk: A folder in which to store the instances; see `transport`.
+            disk: A folder in which to store the instances, so that a client with
+                ``connect_timeout=0`` can start while the cluster is unreachable.
             tags: Only instances that match are called; see `discover`.
             version: Only instances that match are called; see `discover`.
             keep_expired: See `transport`.
@@ -2127,8 +2128,8 @@ class Services:
         Args:
             service: Name of the service.
             zone: The zone of this process; instances in it are preferred.
-            disk: A folder in which to store the instances, so that the process can start while the
-                cluster is unreachable; see `Client.cache`.
+            disk: A folder in which to store the instances, so that a client with
+                ``connect_timeout=0`` can start during an outage; see `Client.cache`.
             connect: Creates the channel to one instance from its ``host:port``, for example with
                 TLS; ``grpc.insecure_channel`` by default.
             tags: Only instances that match are called; see `discover`.
@@ -2333,8 +2334,8 @@ class Services:
 
         Args:
             zone: The zone of this process; instances in it are preferred.
-            disk: A folder in which to store the instances, so that the process can start while the
-                cluster is unreachable; see `Client.cache`.
+            disk: A folder in which to store the instances, so that a client with
+                ``connect_timeout=0`` can start during an outage; see `Client.cache`.
             inner: The transport that makes the connections; ``httpx.HTTPTransport()`` by
                 default. If it is given, the environment's proxies are not used.
             tags: Only instances that match are called; see `discover`.
@@ -3460,7 +3461,10 @@ class Topics:
         """List the subscriptions that the connected member serves, with their positions."""
 
 class Discovery:
-    """Discovery; `Client.discovery`."""
+    """Cluster bootstrap, not service discovery, for which you use `Client.services`.
+
+    Its tokens let the members of a new cluster find each other. Available as `Client.discovery`.
+    """
     def get(self, token: str, *, revision: int = 0) -> DiscoveryInfo:
         """Read a token: the expected number of members, and those that have registered.
 
@@ -4573,7 +4577,7 @@ class Client:
     config: Configuration
     """Typed configuration documents that can change while programs run."""
     discovery: Discovery
-    """Discovery tokens for bootstrapping a cluster."""
+    """Cluster bootstrap, not service discovery, for which you use ``services``."""
     limits: RateLimits
     """Rate limits shared by all clients."""
     schedules: Schedules

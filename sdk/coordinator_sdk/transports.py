@@ -24,7 +24,7 @@ except ModuleNotFoundError as error:
 from ._base.unused_warnings import ExplainsAttributes
 from ._by_name import attempts as _attempts
 from ._by_name import loans as _loans
-from ._by_name.attempts import PICK_AGAIN_SECONDS, Attempts, Failure, is_service_name, port_hint
+from ._by_name.attempts import PICK_AGAIN_SECONDS, Attempts, Failure, explain_host, is_service_name
 from ._by_name.followed import AsyncFollowedServices, SyncFollowedServices
 from ._by_name.followed import Copy as Copy  # A name of earlier releases.
 from ._by_name.guarded_pool import GuardedPool
@@ -99,13 +99,12 @@ def is_service(url: httpx.URL) -> bool:
 
 
 @contextlib.contextmanager
-def _noting_port(url: httpx.URL) -> Iterator[None]:
-    """Explain a failed connection to a URL that would name a service if it had no port."""
+def _explaining_host(url: httpx.URL) -> Iterator[None]:
+    """Explain a failed connection whose URL may have been meant to name a service."""
     try:
         yield
     except httpx.ConnectError as error:
-        if is_service_name(url.host):
-            error.add_note(port_hint(url.host))
+        explain_host(error, url.host, url.port)
         raise
 
 
@@ -273,7 +272,7 @@ class ServiceTransport(_Transport, AsyncFollowedServices, httpx.AsyncBaseTranspo
             return cast("httpx.Response", await send_async(self.handle_async_request, request))
         service = request.url.host
         if not is_service(request.url):
-            with _noting_port(request.url):
+            with _explaining_host(request.url):
                 return await self._transport_to(request.url).handle_async_request(request)
         picker = await self._picker_of(service, _timeouts_of(request))
         with _Attempts(picker, request) as attempts:
@@ -340,7 +339,7 @@ class SyncServiceTransport(_Transport, SyncFollowedServices, httpx.BaseTransport
         self._reset_after_fork()
         service = request.url.host
         if not is_service(request.url):
-            with _noting_port(request.url):
+            with _explaining_host(request.url):
                 return self._transport_to(request.url).handle_request(request)
         picker = self._picker_of(service, _timeouts_of(request))
         with _Attempts(picker, request) as attempts:

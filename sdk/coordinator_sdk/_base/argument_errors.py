@@ -7,6 +7,7 @@ seconds.
 from __future__ import annotations
 
 import functools
+import inspect
 import re
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 ErrorT = TypeVar("ErrorT", bound=CoordinatorError)
+
+ACQUIRE_USAGE = "acquire(timeout=5) to wait, or try_acquire() to return False instead of waiting"
 
 _ARGUMENTS = {"retention.max_age": "max_age", "back.delay": "delay", "expires": "ttl"}
 """The arguments whose name is not just that of the field without its unit."""
@@ -41,7 +44,11 @@ def shows_usage(usage: str) -> Callable[[FunctionT], FunctionT]:
                     error.add_note(f"Usage: {usage}")
                 raise
 
-        return cast("FunctionT", call)
+        @functools.wraps(function)
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            return await call(*args, **kwargs)
+
+        return cast("FunctionT", call_async if inspect.iscoroutinefunction(function) else call)
 
     return decorate
 

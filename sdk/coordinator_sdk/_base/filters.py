@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import itertools
 import logging
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from ..protocol._filters import ANY_STATUS, is_range, parse_version, status_filter, version_filter
@@ -12,7 +13,7 @@ from ..protocol.services import STATUSES
 from .arguments import to_str_list
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from ..protocol._filters import Filter
     from ..protocol.services import Instance
@@ -40,6 +41,33 @@ def by_status(statuses: Sequence[str]) -> Filter:
     return status_filter(wanted)
 
 
+def to_tags(tags: Iterable[str]) -> list[str]:
+    """Convert a ``tags`` argument to a list, and warn if that drops the values of a mapping."""
+    names = to_str_list(tags, "tags")
+    if names and isinstance(tags, Mapping) and _is_first("tags", repr(names)):
+        _log.warning(
+            "tags: only the keys %r of this mapping are used; pass a list such as ['prod'], or "
+            "use metadata= for keys with values",
+            names,
+        )
+    return names
+
+
+def warn_of_shorthand(version: object) -> None:
+    """Warn about a range in the notation of package managers, such as ``^1.2`` or ``1.*``."""
+    if isinstance(version, str) and (version[:1] in ("^", "~") or version.endswith(("*", ".x"))):
+        _warn_of_malformed_range(version)
+
+
+def _warn_of_malformed_range(text: str) -> None:
+    if _is_first("range", text):
+        _log.warning(
+            "version: %r is not a range such as '>=2,<3', so it matches only instances that "
+            "have exactly this version",
+            text,
+        )
+
+
 def is_valid_range(version: object) -> bool:
     """Return whether a ``version`` argument consists of well-formed comparisons."""
     if not isinstance(version, str) or not is_range(version):
@@ -60,13 +88,10 @@ class VersionFilter:
     def __init__(self, text: str) -> None:
         self.text = text
         self._accepts = version_filter(text) if is_valid_range(text) else None
-        is_malformed = self._accepts is None and is_range(str(text))
-        if is_malformed and _is_first("range", text):
-            _log.warning(
-                "version: %r is not a range such as '>=2,<3', so it matches only instances that "
-                "have exactly this version",
-                text,
-            )
+        if not is_range(str(text)):
+            warn_of_shorthand(text)
+        elif self._accepts is None:
+            _warn_of_malformed_range(text)
 
     def __call__(self, instance: Instance) -> bool:
         """Return whether an instance has a wanted version."""

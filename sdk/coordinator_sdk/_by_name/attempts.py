@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import socket
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 from urllib.parse import urlsplit
 
@@ -28,9 +29,22 @@ def is_service_name(host: str) -> bool:
     return bool(host) and "." not in host and ":" not in host and host != "localhost"
 
 
-def port_hint(host: str) -> str:
-    """Explain a failed connection to a URL that would name a service if it had no port."""
-    return f"To call the service {host!r}, omit the port from the URL."
+def explain_host(error: Exception, host: str, port: int | None) -> None:
+    """Add a note to a failed connection whose URL may have been meant to name a service."""
+    if port and is_service_name(host):
+        error.add_note(f"To call the service {host!r}, omit the port from the URL.")
+    elif not port and "." in host and _is_unresolved(error):
+        error.add_note(
+            f"A host with a dot is looked up in DNS. If {host!r} is a service, register it under a "
+            f"name without dots, such as {host.replace('.', '-')!r}."
+        )
+
+
+def _is_unresolved(error: BaseException | None) -> bool:
+    """Return whether an error goes back to a failed DNS lookup."""
+    while error is not None and not isinstance(error, socket.gaierror):
+        error = error.__context__
+    return error is not None
 
 
 class Failure(enum.Flag):

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from .._base.arguments import Duration, to_seconds, to_str_list
+from .._base.arguments import Duration, to_seconds
+from .._base.filters import to_tags
 from ..errors import Unavailable
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class Selection:
         keep_expired: Duration,
     ) -> None:
         self.zone, self.disk, self.version = zone, disk, version
-        self.tags = to_str_list(tags, "tags")
+        self.tags = to_tags(tags)
         self.keep_seconds = to_seconds(keep_expired, "keep_expired")
 
 

@@ -27,7 +27,7 @@ from urllib3.exceptions import ConnectTimeoutError, MaxRetryError, NewConnection
 
 from .._connection.clock import now
 from ..errors import NoInstance
-from .attempts import PICK_AGAIN_SECONDS, Attempts, Failure, is_service_name, port_hint
+from .attempts import PICK_AGAIN_SECONDS, Attempts, Failure, explain_host, is_service_name
 from .followed import SyncFollowedServices
 from .loans import LookupTimeouts, Selection
 
@@ -254,8 +254,8 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
             error.request = request
             raise
         except requests.ConnectionError as error:
-            if is_service_name(host) and url.port and Failure.UNSENT in _failure_of(error):
-                error.add_note(port_hint(host))
+            if Failure.UNSENT in _failure_of(error):
+                explain_host(error, host, url.port)
             raise
 
     def _send_to_service(

@@ -509,6 +509,7 @@ class ClusterConnection(LoopBound):
         self._bind_to(loop)
         self._ready = loop.create_future()
         self._task = loop.create_task(self._run(), name="coordinator-client")
+        self._task.add_done_callback(self._on_task_done)
         return self._ready
 
     def _sever(self, reason: str) -> None:

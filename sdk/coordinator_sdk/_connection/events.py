@@ -41,7 +41,7 @@ LEVELS: Mapping[EventKind, int] = {
     "unreachable": logging.WARNING,
     "refused": logging.WARNING,
     "leaderless": logging.WARNING,
-    "leader_found": logging.INFO,
+    "leader_found": logging.WARNING,
     "config_changed": logging.INFO,
     "config_refused": logging.WARNING,
     "config_defaults": logging.WARNING,
@@ -135,8 +135,12 @@ class EventReporter:
         return self._on_event is not None
 
     def report(self, kind: EventKind, message: str, **facts: Any) -> None:
-        """Log an event, and pass it on."""
-        _log.log(LEVELS[kind], message, extra={"event": kind, **facts})
+        """Log an event at its usual level, and pass it on."""
+        self.report_at(LEVELS[kind], kind, message, **facts)
+
+    def report_at(self, level: int, kind: EventKind, message: str, **facts: Any) -> None:
+        """Log an event at the given level, and pass it on."""
+        _log.log(level, message, extra={"event": kind, **facts})
         event = ClientEvent(kind, message, facts)
         for telemetry in self.telemetry:
             call_telemetry(telemetry.note, event)
@@ -263,8 +267,10 @@ class Outage:
         self._report_refusals()
         if self._report_connect:
             after = f" after {seconds:.1f} s" if self._since else ""
-            self._reporter.report(
-                "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
+            # A log that shows an outage must also show its end.
+            level = LEVELS["unreachable" if self._is_unreachable else "connected"]
+            self._reporter.report_at(
+                level, "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
             )
         self.last_errors.clear()
         self._url = url

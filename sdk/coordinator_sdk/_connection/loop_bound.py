@@ -32,6 +32,7 @@ class LoopBound:
         entered_by: The statement that connects this kind of client, for error messages.
         connects_itself: Whether the first call starts it, because its client was connected before.
         make_successor: Creates the connection that replaces this one.
+        on_abandoned: Called if the event loop shuts down while the client is still open.
     """
 
     entered_by = "async with"
@@ -43,6 +44,7 @@ class LoopBound:
         self.closed = False
         self.connects_itself = False
         self.make_successor: Callable[[], Self] | None = None
+        self.on_abandoned: Callable[[], None] | None = None
         self._is_replaced = False
         self._newest: list[Self] = []
         """The latest successor. All predecessors share the list, so none keeps another alive."""
@@ -129,6 +131,11 @@ class LoopBound:
     def _sever(self, reason: str) -> None:
         """Abandon the socket, without writing to it or using its event loop."""
         raise NotImplementedError
+
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        """Notice the end of ``asyncio.run``, which cancels the connection's task."""
+        if task.cancelled() and self.on_abandoned and not (self.closing or self.closed):
+            self.on_abandoned()
 
     def _bind_to(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

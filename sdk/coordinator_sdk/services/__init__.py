@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from .._base.argument_errors import shows_usage
 from .._base.arguments import Duration, check_ttl, to_milliseconds, to_str_dict, to_str_list
-from .._base.filters import VersionFilter, by_status, is_valid_range
+from .._base.filters import VersionFilter, by_status, is_valid_range, to_tags, warn_of_shorthand
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._base.unused_warnings import warn_if_unused
 from .._parts.listing import Listing
@@ -76,6 +76,14 @@ class Services(Listing[ServiceSummary]):
 
     _kind = "services"
     _list_request = ServiceList
+
+    def _attribute_hint(self, name: str) -> str:
+        if name == "adapter":
+            return (
+                "`requests` is synchronous, so create the adapter with "
+                "`coordinator_sdk.sync.Client`, or pass `transport()` to `httpx.AsyncClient`"
+            )
+        return super()._attribute_hint(name)
 
     @shows_usage('client.services.register("orders", address="10.0.0.5", port=8080)')
     def register(
@@ -243,10 +251,12 @@ class Services(Listing[ServiceSummary]):
         """
         # A range is applied here, because the member would not say which versions it skipped.
         is_range = is_valid_range(version)
+        if not is_range:
+            warn_of_shorthand(version)
         body = ServiceDiscover(
             namespace=self._namespace,
             service=service,
-            tags=to_str_list(tags, "tags"),
+            tags=to_tags(tags),
             metadata=to_str_dict(metadata, "metadata"),
             zone=zone,
             version="" if is_range else version,
@@ -305,8 +315,8 @@ class Services(Listing[ServiceSummary]):
 
         Args:
             zone: The zone of this process; instances in it are preferred.
-            disk: A folder in which to store the instances, so that the process can start while the
-                cluster is unreachable; see `Client.cache`.
+            disk: A folder in which to store the instances, so that a client with
+                ``connect_timeout=0`` can start during an outage; see `Client.cache`.
             inner: The transport that makes the connections; ``httpx.AsyncHTTPTransport()`` by
                 default. If it is given, the environment's proxies are not used.
             tags: Only instances that match are called; see `discover`.
@@ -357,8 +367,8 @@ class Services(Listing[ServiceSummary]):
         Args:
             service: Name of the service.
             zone: The zone of this process; instances in it are preferred.
-            disk: A folder in which to store the instances, so that the process can start while the
-                cluster is unreachable; see `Client.cache`.
+            disk: A folder in which to store the instances, so that a client with
+                ``connect_timeout=0`` can start during an outage; see `Client.cache`.
             connect: Creates the channel to one instance from its ``host:port``, for example with
                 TLS; ``grpc.aio.insecure_channel`` by default.
             tags: Only instances that match are called; see `discover`.

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Self
 
 from msgspec.structs import replace
 
-from .._base.arguments import to_str_dict, to_str_list
+from .._base.arguments import to_str_dict
+from .._base.filters import to_tags
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import log_crash
 from .._connection.client_stream import ClientStream
@@ -128,7 +129,7 @@ def register_request(
     weight: int,
 ) -> ServiceRegister:
     """Build the request that registers a passing instance; its session is filled in later."""
-    labels = to_str_list(tags, "tags"), to_str_dict(metadata, "metadata")
+    labels = to_tags(tags), to_str_dict(metadata, "metadata")
     return ServiceRegister(
         namespace, service, 0, instance, address, port, *labels, zone, version, weight
     )
@@ -297,7 +298,7 @@ class Registration(WarnsIfUnused):
             before = self._body
             self._body = replace(
                 before,
-                tags=before.tags if tags is None else to_str_list(tags, "tags"),
+                tags=before.tags if tags is None else to_tags(tags),
                 metadata=before.metadata if metadata is None else to_str_dict(metadata, "metadata"),
                 weight=before.weight if weight is None else weight,
             )

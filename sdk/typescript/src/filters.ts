@@ -63,10 +63,15 @@ function statusFilter(statuses: InstanceFilter["statuses"]): Filter {
 /** A malformed range is taken for one version, because an instance may have any text as its own. */
 function versionFilter(text = ""): Filter {
   const range = rangeFilter(text);
-  if (!range && /[<>=!]/.test(text)) {
+  if (!range) warnIfMeantAsRange(text);
+  return range ?? (({ version }) => !text || version === text);
+}
+
+/** Warn about an exact version that looks like a range, such as `^1.2` or `1.*`. */
+export function warnIfMeantAsRange(text = ""): void {
+  if (/[<>=!]|^[~^]|(\*|\.x)$/.test(text)) {
     warnOnce(`version: "${text}" is not a range such as ">=2,<3"`, ", so it matches only exactly this version");
   }
-  return range ?? (({ version }) => !text || version === text);
 }
 
 function parseVersion(text: string): Version | undefined {

@@ -1,7 +1,7 @@
 /** Service registration and discovery. */
 
 import type { Context, ReadOptions } from "./context.ts";
-import { instanceFilter, rangeFilter } from "./filters.ts";
+import { instanceFilter, rangeFilter, warnIfMeantAsRange } from "./filters.ts";
 import type { Instance as WireInstance } from "./generated/protocol.ts";
 import { KeptRegistration, type RegisterOptions, type Registration, type Status } from "./registration.ts";
 import { openStream, type Source, type Stream, type StreamOptions } from "./streams.ts";
@@ -81,6 +81,7 @@ export class Services {
       instances.push(...result.instances.map(toInstance));
       page = result.next;
     } while (page);
+    warnIfMeantAsRange(version);
     return isInRange ? instances.filter(isInRange) : instances;
   }
 

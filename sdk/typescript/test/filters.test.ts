@@ -31,3 +31,13 @@ test("filters that miss silently are reported once", async (t) => {
   assert.equal(warnings.length, 2);
   assert.match(warnings[0]!, /2\.3\.0-SNAPSHOT/);
 });
+
+test("a range in npm's notation is reported", async (t) => {
+  const [{ services }, service, warnings] = [await open(t), unique(), [] as string[]];
+  const note = ({ message }: Error) => void warnings.push(message);
+  process.on("warning", note);
+  t.after(() => process.off("warning", note));
+  await services.discover(service, { version: "^71.2" });
+  await services.watch(service, { version: "71.*" });
+  await until(() => ["^71.2", "71.*"].every((version) => warnings.some((text) => text.includes(version))));
+});

@@ -67,8 +67,20 @@ def test_an_outage_logs_only_a_few_lines(log: Callable[[], list[tuple[str, str]]
                 "(http://a:1: refuses connections; http://b:1: refuses connections)"
             ),
         ),
-        ("INFO", "connected to http://b:1 after 300.0 s"),
+        ("WARNING", "connected to http://b:1 after 300.0 s"),
     ]
+
+
+def test_only_a_reported_outage_ends_with_a_warning(
+    log: Callable[[], list[tuple[str, str]]],
+) -> None:
+    """A quick reconnection stays out of the default log, but a leader's return appears in it."""
+    reporter = EventReporter()
+    outage = Outage(reporter)
+    outage.begin(ConnectionResetError("reset"), 20.0, is_move=False)
+    outage.end(URLS[0], 20.1)
+    reporter.report("leader_found", "there is a leader")
+    assert [level for level, _ in log()] == ["INFO", "INFO", "WARNING"]
 
 
 def test_a_move_to_another_member_is_not_logged(log: Callable[[], list[tuple[str, str]]]) -> None:
