@@ -65,6 +65,7 @@ from coordinator.server.http.shortcut import Shortcut
 from coordinator.server.serving import Serving
 from coordinator.server.websocket.description import AsyncDescription
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, NotFound
+from coordinator_sdk.protocol.frames import WEBSOCKET_PATH
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
@@ -228,6 +229,8 @@ async def _on_validation_error(request: Request, error: Exception) -> Response:
     message = problem["msg"]
     if problem["type"] == "missing" and location == ["session"]:
         message = "is required; open a session with POST /v1/sessions, and pass its ID"
+        if isinstance(error.body, dict) and error.body.get("permanent"):
+            message = 'is required; for a permanent instance, pass "0000000000000000"'
     elif problem["type"] == "missing" and not location:
         message = "is required; send a JSON object with the fields that /docs lists for this route"
     return answer_error(invalid_field(location, message, "body"))
@@ -237,7 +240,12 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     drop_tracebacks(error)
     reply_error: CoordinatorError
-    if error.status_code == 404:
+    if error.status_code == 404 and request.scope["path"] == WEBSOCKET_PATH:
+        reply_error = NotFound(
+            f"{WEBSOCKET_PATH} accepts only WebSocket connections; use a WebSocket client, and let "
+            "any proxy forward the Upgrade and Connection headers over HTTP/1.1"
+        )
+    elif error.status_code == 404:
         state = request.app.state
         page: Response | None = await state.manual.answer(request)
         page = page or await state.pages.answer(request)

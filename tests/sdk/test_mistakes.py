@@ -13,12 +13,14 @@ from typing import Any
 
 import httpx
 import pytest
+import requests
 import websockets
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from coordinator.cli import coordctl
 from coordinator_sdk import Client, ConnectFailed, InvalidRequest, LockLost, NotHeld, testing
+from coordinator_sdk._base import filters
 from coordinator_sdk._connection.clock import now
 from coordinator_sdk.config import Configuration
 from coordinator_sdk.schedules import Schedules
@@ -257,6 +259,8 @@ async def test_mistakes_with_a_plain_websocket_are_explained(
     async with connect(f"{url}/v1/ws", subprotocols=["coordinator.v2.json"]) as connection:
         await connection.send(request)
         assert "did you mean 'topics.subscribe'" in await connection.recv()
+        await connection.send('{"id": 2, "op": "topics.unsubscribe"}')
+        assert "stream.cancel" in await connection.recv()
     with pytest.raises(websockets.InvalidStatus):
         await connect(f"{url}/v1/topics/a/subscribe", origin=coordinator_server.url)
     assert "open the WebSocket at the path /v1/ws" in caplog.text
@@ -392,3 +396,122 @@ def test_an_event_source_on_a_route_without_a_stream_is_explained(coordinator_se
         response = httpx.get(url, headers={"accept": accept}, trust_env=False)
         assert response.status_code == 400
         assert ("does not stream" in response.text) == is_explained
+
+
+@pytest.mark.medium
+def test_a_websocket_request_without_an_upgrade_is_explained(coordinator_server: Any) -> None:
+    response = httpx.get(f"{coordinator_server.url}/v1/ws", trust_env=False)
+    assert response.status_code == 404
+    assert "Upgrade" in response.text
+
+
+@pytest.mark.medium
+def test_a_permanent_instance_is_told_which_session_to_pass(coordinator_server: Any) -> None:
+    url, zeros = f"{coordinator_server.url}/v1/services/db/instances", "0" * 16
+    body = {"instance": "main", "permanent": True}
+    for mistaken in (body, body | {"session": "1" * 16}):
+        assert zeros in httpx.post(url, json=mistaken, trust_env=False).text
+    assert httpx.post(url, json=body | {"session": zeros}, trust_env=False).is_success
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("version", ["^1.2", "~1.2", "1.*", "1.x", "1.2", "1.2~rc1"])
+async def test_a_package_managers_range_is_reported_once(
+    version: str, coordinator_client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    warnings = 0 if version.startswith("1.2") else 1
+    filters._occurrences.cache_clear()
+    async with coordinator_client.services.register("orders", version=version):
+        for _ in range(2):
+            assert await coordinator_client.services.discover("orders", version=version)
+    assert caplog.text.count(">=2,<3") == warnings
+    filters._occurrences.cache_clear()
+    async with coordinator_client.cache(services=["orders"]) as cache:
+        cache.picker("orders", version=version)
+    assert caplog.text.count(">=2,<3") == 2 * warnings
+
+
+@pytest.mark.medium
+async def test_a_mapping_as_tags_is_reported_once(coordinator_client: Any, caplog: Any) -> None:
+    filters._occurrences.cache_clear()
+    services = coordinator_client.services
+    async with services.register("orders", tags={"env": "prod"}):
+        assert "metadata=" in caplog.text
+        assert await services.discover("orders", tags={"env": "prod"})
+        assert not await services.discover("orders", tags={"rack": "7"})
+    assert caplog.text.count("metadata=") == 2
+
+
+@pytest.mark.process
+@pytest.mark.medium
+@pytest.mark.parametrize("ending", ["pass", "await client.close()", "await one.deregister()"])
+def test_an_instance_that_outlives_its_event_loop_is_reported(
+    ending: str, coordinator_server: Any
+) -> None:
+    program = f"""
+import asyncio, coordinator_sdk
+async def main():
+    client = await coordinator_sdk.Client({coordinator_server.url!r}).connect()
+    one = await client.services.register("orders")
+    {ending}
+asyncio.run(main())
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert (b"sync.Client" in done.stderr) == (ending == "pass")
+
+
+@pytest.mark.medium
+async def test_a_nonblocking_acquire_names_try_acquire(
+    coordinator_client: Any, coordinator_sync_client: Any
+) -> None:
+    lock = coordinator_client.locks.lock("a")
+    assert inspect.iscoroutinefunction(lock.acquire)
+    with pytest.raises(TypeError, match="try_acquire"):
+        await lock.acquire(blocking=False)
+    sync_lock = coordinator_sync_client.locks.lock("a")
+    with pytest.raises(TypeError, match="try_acquire"):
+        sync_lock.acquire(blocking=False)
+
+
+@pytest.mark.medium
+def test_a_call_on_the_wrong_object_names_the_right_one(
+    coordinator_client: Any, coordinator_sync_client: Any
+) -> None:
+    with pytest.raises(AttributeError, match=r"sync\.Client"):
+        coordinator_client.services.adapter()
+    for client in (coordinator_client, coordinator_sync_client):
+        with pytest.raises(AttributeError, match=r"client\.services"):
+            client.discovery.discover("orders")
+    with pytest.raises(TypeError, match=r"client\.services"):
+        coordinator_sync_client.discovery.register("orders", port=8080)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(("service", "hint"), [("Orders", "lowercase"), ("orders.v1", "orders-v1")])
+async def test_a_service_that_no_url_can_name_is_explained(
+    service: str,
+    hint: str,
+    coordinator_client: Any,
+    coordinator_sync_client: Any,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def unresolved(*args: Any, **options: Any) -> None:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    await coordinator_client.connect()
+    services, url = coordinator_sync_client.services, f"http://{service}/"
+    with services.register(service), monkeypatch.context() as patch:
+        patch.setattr(socket, "getaddrinfo", unresolved)
+        patch.setattr(asyncio.get_running_loop(), "getaddrinfo", unresolved)
+        with requests.Session() as session:
+            session.trust_env = False
+            session.mount("http://", services.adapter())
+            with pytest.raises(requests.ConnectionError, match=hint):
+                await asyncio.to_thread(session.get, url)
+        with httpx.Client(transport=services.transport(trust_env=False)) as sync_http:
+            with pytest.raises(httpx.ConnectError, match=hint):
+                await asyncio.to_thread(sync_http.get, url)
+        transport = coordinator_client.services.transport(trust_env=False)
+        async with httpx.AsyncClient(transport=transport) as http:
+            with pytest.raises(httpx.ConnectError, match=hint):
+                await http.get(url)

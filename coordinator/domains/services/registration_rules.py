@@ -53,7 +53,7 @@ def check_register(request: ServiceRegister) -> None:
     if not request.permanent:
         check_session(request)
     elif request.session or request.renews:
-        raise invalid("session", "must be 0 for a permanent instance")
+        raise invalid("session", 'must be 0 for a permanent instance ("0000000000000000" in JSON)')
     check_report(request.report)
     check_count("incarnation", request.incarnation, INCARNATIONS_MAX)
     for index, incarnation in enumerate(request.incarnation):

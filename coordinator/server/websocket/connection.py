@@ -327,7 +327,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 return
         elif not self._has_said_hello():
             if self.screening is None or self._is_hello_overdue:
-                self.close(CloseCode.POLICY_VIOLATION, "no hello")
+                reason = "no hello or other request in time; log in or send ping after connecting"
+                self.close(CloseCode.POLICY_VIOLATION, reason)
                 return
             self._is_hello_overdue = True  # It may have arrived, and be waiting for its turn.
         self._timer = self._loop.call_later(limits.ping_s, self._tick)

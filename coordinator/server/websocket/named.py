@@ -202,6 +202,8 @@ class NamedCodec:
             if may_guess and not similar:
                 similar = get_close_matches(name, self._params.kinds, 1, 0.8)
             hint = f"; did you mean {' or '.join(map(repr, similar))}?" if similar else ""
+            if name.endswith(("unsubscribe", "unwatch")):
+                hint = "; send 'stream.cancel', with the opening request's ID in params.stream"
             raise UnknownOperation(f"unknown operation {name!r}{hint}", operation=name)
         if not isinstance(params, dict | None):
             raise invalid("params", "must be an object")

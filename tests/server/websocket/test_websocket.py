@@ -539,6 +539,7 @@ async def test_no_greeting_ends_a_connection(hasty: Running) -> None:
     async with hasty.web_socket(greet=False) as socket:
         code, _ = await socket.closed()
         assert code == 1008
+        assert "ping" in (socket.inner.close_reason or "")
 
 
 # ---------------------------------------------------------------- attacks
