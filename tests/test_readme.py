@@ -15,7 +15,7 @@ from tests.docs.blocks import blocks
 @pytest.mark.process
 def test_the_quick_start_runs(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> None:
     """The README's program finds a server on another port, discovers its instance, takes the lock,
-    and its guarded write is accepted."""
+    makes a guarded write, and receives its message."""
     programs = blocks(repository / "README.md")
     assert list(programs) == ["quickstart.py"]
     (tmp_path / "quickstart.py").write_text(programs["quickstart.py"])
@@ -29,5 +29,6 @@ def test_the_quick_start_runs(server: CoordinatorProcess, repository: Path, tmp_
     )
     assert done.returncode == 0, done.stderr
     assert done.stdout.startswith("found reports at 127.0.0.1:8080\nheld with fencing token ")
+    assert done.stdout.endswith("received nightly\n")
     with Client(server.url) as client:
         assert client.kv.get("reports/last") is not None

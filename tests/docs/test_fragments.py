@@ -11,6 +11,7 @@ import inspect
 import os
 import re
 
+import httpx
 import pytest
 
 from coordinator_sdk import Client
@@ -54,3 +55,16 @@ async def test_the_examples_run_and_print_what_the_page_shows(
                     printed = capsys.readouterr().out
                 if expected:
                     assert printed == expected, source
+
+
+async def test_a_route_returns_discovered_instances(repository, coordinator_client):
+    page = (repository / "docs/reference/services.md").read_text(encoding="utf-8")
+    (source,) = [source for source, _ in EXAMPLE.findall(page) if "FastAPI()" in source]
+    variables = {"client": coordinator_client}
+    await execute(source, variables)
+    async with (
+        coordinator_client.services.register("orders", address="127.0.0.1", port=8080),
+        httpx.AsyncClient(transport=httpx.ASGITransport(variables["app"])) as http,
+    ):
+        response = await http.get("http://app/instances")
+    assert response.json() == [{"address": "127.0.0.1", "port": 8080}]

@@ -148,6 +148,14 @@ def test_work_stops_without_a_member(server: CoordinatorProcess, script: Script)
     assert (holder.communicate()[0], holder.returncode) == ("", 75)
 
 
+def test_a_repeated_request_publishes_once(server: CoordinatorProcess, script: Script) -> None:
+    """The message's ID makes the second run harmless."""
+    assert [script("publish.sh").wait() for _ in range(2)] == [0, 0]
+    with Client(server.url) as client:
+        (message,) = client.topics.read("builds.finished").messages
+    assert message.payload == b"build 1"
+
+
 def test_the_subscriber_resumes(server: CoordinatorProcess, script: Script) -> None:
     """It prints each message once across a restart of the member."""
     subscriber = script("subscribe.sh")

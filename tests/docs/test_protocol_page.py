@@ -1,27 +1,29 @@
-"""The programs on the page about the WebSocket protocol run as they are printed."""
+"""The manual's WebSocket subscribers, which use no SDK, run as they are printed."""
 
 import os
-import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
+from playwright.sync_api import Browser
 
 from coordinator.api.http.conversion import to_json
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.dashboard.browser import headless, tab_of
 from tests.docs.blocks import blocks
 from tests.docs.programs import Background
 from tests.domains.topics.bench import Bench
 from tests.domains.topics.forgetting import churn
-from tests.support.nodejs import node
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture
 def programs(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> Path:
-    for name, text in blocks(repository / "docs/protocol.md").items():
+    for name, text in blocks(repository / "docs/reference/subscriptions.md").items():
         address = server.url.removeprefix("http://")
         (tmp_path / name).write_text(text.replace("127.0.0.1:2379", address))
     return tmp_path
@@ -32,22 +34,59 @@ def publish(server: CoordinatorProcess, topic: str, payload: bytes) -> None:
         client.topics.publish(topic, payload)
 
 
-def test_the_console_script_subscribes(server: CoordinatorProcess, programs: Path) -> None:
-    """The lines for a browser's console print a message as text."""
-    script = programs / "console.js"
-    publish(server, "builds.console", b"hello")
-    with subprocess.Popen([node(), script], stdout=subprocess.PIPE, text=True) as process:
-        try:
-            assert "builds.console hello\n" in (process.stdout or ())
-        finally:
-            process.kill()
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with headless() as started:
+        yield started
+
+
+@pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
+@pytest.mark.parametrize(
+    ("page", "prefix"),
+    [("getting-started", "orders"), ("reference/topics", "orders"), ("protocol", "builds")],
+)
+def test_the_console_script_subscribes(
+    browser: Browser,
+    server: CoordinatorProcess,
+    repository: Path,
+    page: str,
+    prefix: str,
+    host: str,
+) -> None:
+    """Under the dashboard's content security policy, it prints stored and new messages."""
+    topic, url = f"{prefix}.{uuid4().hex}", server.url.replace("127.0.0.1", host)
+    publish(server, topic, b"stored")
+    with tab_of(browser, url) as tab:
+        response = tab.page.goto(url)
+        assert response is not None
+        assert "connect-src" in response.headers["content-security-policy"]
+        with tab.page.expect_console_message(lambda line: line.text == f"{topic} stored"):
+            script = blocks(repository / f"docs/{page}.md")["console.js"]
+            tab.page.evaluate(f"() => {{ {script} }}")
+        with tab.page.expect_console_message(lambda line: line.text == f"{topic} new"):
+            publish(server, topic, b"new")
+
+
+@pytest.mark.parametrize("page", ["getting-started", "reference/topics"])
+def test_the_short_python_subscriber(
+    server: CoordinatorProcess, repository: Path, tmp_path: Path, page: str
+) -> None:
+    """It prints stored and new messages."""
+    program = blocks(repository / f"docs/{page}.md")["listen.py"]
+    program = program.replace("127.0.0.1:2379", server.url.removeprefix("http://"))
+    topic = f"orders.{uuid4().hex}"
+    publish(server, topic, b"stored")
+    with Background(tmp_path, dict(os.environ), "-c", program) as subscriber:
+        subscriber.until(f"{topic} stored")
+        publish(server, topic, b"new")
+        assert subscriber.until("new") == f"{topic} new\n"
 
 
 def test_the_subscriber_gets_no_false_gap(repository: Path) -> None:
     """It was connected while other topics were forgotten, and then subscribes again."""
-    definitions, _, _ = blocks(repository / "docs/protocol.md")["subscriber.py"].partition(
-        "for url"
-    )
+    definitions, _, _ = blocks(repository / "docs/reference/subscriptions.md")[
+        "subscriber.py"
+    ].partition("for url")
     program: dict[str, Any] = {}
     exec(definitions, program)
     params, bench = program["params"], Bench()

@@ -409,7 +409,7 @@ def test_the_watch_resumes_where_it_stopped(
 def test_getting_started(repository: Path, tmp_path: Path, environment: dict[str, str]) -> None:
     """The service registers itself, takes an order, and the second worker follows the first."""
     names = files_of(repository / "docs/getting-started.md", tmp_path)
-    assert names == ["orders.py", "order.py", "worker.py", "curl.sh"]
+    assert names == ["orders.py", "order.py", "console.js", "listen.py", "worker.py", "curl.sh"]
     environment["PORT"] = str(port := free_port())
     with (
         Background(tmp_path, environment, "orders.py") as service,
