@@ -391,7 +391,10 @@ class Conversation:
         floor = window[0] if window else self._next_id
         batch: list[tuple[int, Struct]] = []
         self._taken_from = self._next_id
-        if len(self._read_ids) + len(self._blocked_reads) + len(queue) > self._in_flight_max:
+        reads = len(self._read_ids)
+        is_mostly_answered = reads > 2 * len(calls)
+        may_hit_limit = reads + len(self._blocked_reads) + len(queue) > self._in_flight_max
+        if is_mostly_answered or may_hit_limit:
             self._read_ids = [id for id in self._read_ids if id in calls and not calls[id].refusal]
         capacity = BATCH_REQUESTS_MAX if not self.is_batch_limited else self._overtake(batch, now)
         if self._to_resend:
