@@ -80,7 +80,8 @@ async def test_a_rest_lasts_only_while_the_member_has_other_work(
 
 
 async def test_the_share_does_not_shrink_when_turns_of_the_loop_take_long(monkeypatch) -> None:
-    timers, done = [], []
+    timers: list[tuple[float, Callable[[], None]]] = []
+    done: list[int] = []
     now_s = 0.0
     turns = UntrustedTurns(lambda: len(done) * SLICE_SECONDS, lambda: now_s)
     with monkeypatch.context() as patch:
@@ -94,10 +95,10 @@ async def test_the_share_does_not_shrink_when_turns_of_the_loop_take_long(monkey
 
 @pytest.mark.parametrize(("backlog", "is_overtaken"), [(5, False), (50, True)])
 async def test_new_work_waits_for_a_backlog_but_not_for_good(backlog, is_overtaken) -> None:
-    done = []
+    done: list[int] = []
     turns = UntrustedTurns(lambda: len(done) * SLICE_SECONDS, lambda: 0.0)
     for number in range(backlog):
         turns.run("visitor", partial(done.append, number))
-    done_before = asyncio.Future()
+    done_before = asyncio.Future[int]()
     turns.after_backlog(lambda: done_before.set_result(len(done)))
     assert (await done_before < backlog) == is_overtaken

@@ -33,6 +33,7 @@ async def test_only_a_few_pings_overtake_the_crowd(tmp_path, monkeypatch, codec)
     ):
         waiting = hold_turns(server.member, monkeypatch)
         *_, connection = server.member.serving.websockets
+        assert connection._timer is not None
         connection._timer.cancel()  # The allowance is renewed at each tick.
         for _ in range(PROMPT_PINGS_MAX):
             assert isinstance(await outcome(socket, Ping()), Result)

@@ -10,7 +10,7 @@ from coordinator_sdk._connection import connection
 from coordinator_sdk._connection.websocket import WebSocket
 
 
-def count_handshakes(counts: Counter[str], *contexts: ssl.SSLContext) -> None:
+def count_handshakes(counts: Counter[str], *contexts: ssl.SSLContext | None) -> None:
     """Keep the totals of handshakes, and the open connections to each port, in ``counts``.
 
     A handshake starts with TLS, and is finished when the member has answered a request on it.
@@ -38,6 +38,6 @@ def count_handshakes(counts: Counter[str], *contexts: ssl.SSLContext) -> None:
             counts[f"open at {self.endpoint.port}"] -= self.is_answered
             super().connection_lost(exc)
 
-    for context in contexts:
+    for context in filter(None, contexts):
         context.sslobject_class = CountedTls
-    connection.WebSocket = CountedSocket
+    vars(connection)["WebSocket"] = CountedSocket

@@ -10,7 +10,6 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -20,6 +19,7 @@ from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.issuing import CLIENT
 from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, TlsListener
 from coordinator_sdk import TLS
+from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._connection.tls import TlsContexts
 from tests.net.tls.authority import Authority
 from tests.support.waiting import until
@@ -309,10 +309,10 @@ def test_a_client_without_a_member_overtakes_waiting_standbys(tmp_path, run, pen
     """If there is no room for it, a standby gives way."""
 
     async def scene() -> None:
-        turns = asyncio.Queue()
+        turns = asyncio.Queue[Callable[[], None]]()
         async with listening(tmp_path, in_turn=turns.put_nowait, pending_max=pending_max) as one:
             contexts = TlsContexts(TLS(ca=one.authority.file)).for_standbys
-            standbys = greeted(one, 10, contexts.context(SimpleNamespace(secure=True)))
+            standbys = greeted(one, 10, contexts.context(parse_endpoint("https://localhost")))
             await until(lambda: len(one.listener._standbys) == 10)
             clients = [*standbys, *greeted(one, 1)]
             await until(lambda: one.listener._queue)

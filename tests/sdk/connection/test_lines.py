@@ -44,7 +44,7 @@ def test_a_slower_attempt_becomes_the_standby():
         async with client_of(members) as client:
             await asyncio.sleep(7)
             assert client.endpoint == members[1].url
-            assert client._link.standby.endpoint.url == members[0].url
+            assert client._link.standby.endpoint == client._link.endpoints[0]
             await asyncio.sleep(SETTLED_SECONDS)
             assert handshakes(members) == [1, 1, 0]
 
@@ -91,7 +91,7 @@ def test_only_in_a_small_cluster_does_a_client_wait_for_a_lost_member(size: int,
             await asyncio.sleep(standby.RESTART_SECONDS - 1)
             assert members[2].handshakes == (size > 3)
             await asyncio.sleep(standby.NEXT_SECONDS[1] + 2)
-            assert client._link.standby.endpoint.url == members[2].url
+            assert client._link.standby.endpoint == client._link.endpoints[2]
 
     play(scene)
 
@@ -151,6 +151,7 @@ def test_a_client_without_a_standby_does_not_run_ahead_of_a_rolling_restart():
         async with client_of(members) as client:
             for successor in (members[1], members[0]):
                 socket = client._link._socket
+                assert socket is not None
                 others = [member.url for member in members if member.url != client.endpoint]
                 client._link._rotation.learn(others)  # A closing notice lists only these.
                 socket.data_received(b"\x88\x02" + (1012).to_bytes(2))
