@@ -14,6 +14,8 @@ from itertools import chain
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+import msgspec
+
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import invalid
 from coordinator.api.listing import list_field
@@ -25,9 +27,11 @@ from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
+from coordinator.wire.addresses import with_port
 from coordinator_sdk.protocol.cluster import ClusterMembers
 from coordinator_sdk.protocol.requests import answer_of
 from coordinator_sdk.protocol.search import FoundName, NameSearch, SearchResult
+from coordinator_sdk.protocol.services import Instance
 from coordinator_sdk.protocol.sessions import SessionList
 
 if TYPE_CHECKING:
@@ -49,7 +53,9 @@ CONFIG: Final = "config/"
 
 _WORD: Final = re.compile(r"[\W_]")
 _EXACT, _BEGINS, _WORD_BEGINS, _WITHIN, _ABOUT = range(5)
-"""Ranks of a match, the best first; `_ABOUT` matches the holder and not the name."""
+"""Ranks of a match, the best first; `_ABOUT` matches a holder or a part of an address."""
+
+_decode_instance = msgspec.msgpack.Decoder(Instance).decode
 
 
 class Name(NamedTuple):
@@ -172,6 +178,7 @@ def _sources(
                 prefix = op.namespace, domain.domain.name, kind
                 if kind == "instance":
                     yield _instances(system, prefix, text, op.limit), visible
+                    yield _addresses(system, prefix, text), visible
                 elif requester is not None and requester.rights.is_visitor:
                     for within in visible_ranges(requester.rights, *prefix):
                         yield _records(system, prefix, text, title, within), visible
@@ -279,8 +286,28 @@ def _instances(store: Space, prefix: tuple[str, str, str], text: _Text, limit: i
         yield names, len(keys)
 
 
+def _addresses(store: Space, prefix: tuple[str, str, str], text: _Text) -> Matches:
+    """Search the addresses of instances; the text may end with a port."""
+    # A record has the port as a number, so only the host can be found in its bytes.
+    host = _Text(re.sub(r":\d*$", "", text.given).strip("[]"))
+    for keys in store.live_chunks(*systemkey.children(*prefix), RECORDS_PER_TURN):
+        names: list[Name] = []
+        values = [store.live[key].value for key in keys]
+        for instance in map(_decode_instance, filter(host.may_be_in, values)):
+            address = instance.address.casefold()
+            if host.folded not in address:
+                continue
+            about = with_port(instance.address, instance.port)
+            if text.folded in about.casefold():
+                rank = _EXACT if text.folded in (address, about.casefold()) else _ABOUT
+                place = prefix[1], instance.service, instance.instance
+                names.append(Name(rank, len(about), *place, about))
+        yield names, 0  # `_instances` has counted these records.
+
+
 def _sessions(store: Space, text: _Text, limit: int) -> Matches:
-    """Search the process, user and id of sessions."""
+    """Search the process, user and id of sessions; those on the host of that name come first."""
+    whole_field = msgspec.msgpack.encode(text.folded).lower()
     for keys in store.live_chunks(*sessions.every(), RECORDS_PER_TURN):
         names: list[Name] = []
         records = [record.value for key in keys if (record := store.live.get(key)) is not None]
@@ -293,14 +320,16 @@ def _sessions(store: Space, text: _Text, limit: int) -> Matches:
             is_id = id.startswith(text.folded)
             if record is None or not (is_id or text.may_be_in(record.value)):
                 continue
+            if len(names) >= limit and whole_field not in record.value.lower():
+                continue  # Beyond the limit, only a session on that very host is worth decoding.
             session = sessions.decode(record.value)
             process = f"{session.application}@{session.host}/{session.pid}"
             rank = _BEGINS if is_id else text.rank(f"{process} {session.actor}")
+            if session.host.casefold() == text.folded:
+                rank = _EXACT
             if rank is not None:
                 about = session.actor, session.application
                 names.append(Name(rank, len(process), "sessions", process, id, *about))
-                if len(names) == limit:
-                    break
         yield names, len(keys)
 
 

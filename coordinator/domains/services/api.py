@@ -188,7 +188,11 @@ API = DomainApi(
             model.summaries,
             ranges=_list_ranges,
             is_cached=True,
-            route=Route("GET /services", "List the services, with instance counts by status"),
+            route=Route(
+                "GET /services",
+                "List the services, with instance counts by status",
+                descriptions={"contains": "Only services with this text in a tag or an address."},
+            ),
             named_by="service",
         ),
         ServiceHistory: Live(

@@ -23,6 +23,7 @@ import msgspec
 
 from coordinator.state.domain import ListableRecords
 from coordinator.wire import systemkey
+from coordinator.wire.addresses import with_port
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol._filters import instance_filter
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue
@@ -189,24 +190,34 @@ def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[S
     """Count each service's instances by status, and collect their tags; services by name."""
     last: ServiceSummary | None = None
     merged_tags: list[str] = []
+    text = request.contains.casefold()
+    is_selected = False
     for chunk in records.chunks(
         *instances_by_prefix(request.namespace, request.prefix, request.page)
     ):
         counted = []
         for instance in map(_decode_shown, [record.value for record in chunk]):
             if last is None or last.service != instance.service:
-                if last is not None:
+                if last is not None and is_selected:
                     counted.append(last)
                 last = ServiceSummary(request.namespace, instance.service, 0, {})
                 merged_tags = []
+                is_selected = not text
+            is_selected = is_selected or _has_text(instance, text)
             last.instances += 1
             last.statuses[instance.status] = last.statuses.get(instance.status, 0) + 1
             if instance.tags != merged_tags:  # Most instances have the tags of the previous one.
                 merged_tags = instance.tags
                 last.tags = sorted({*last.tags, *merged_tags})[:SUMMARY_TAGS_MAX]
         yield counted
-    if last is not None:
+    if last is not None and is_selected:
         yield [last]
+
+
+def _has_text(instance: Instance, text: str) -> bool:
+    """Return whether a tag or the address of an instance contains a case-folded text."""
+    address = with_port(instance.address, instance.port)
+    return any(text in each.casefold() for each in (address, *instance.tags))
 
 
 def snapshot(records: ListableRecords, request: ServiceWatch) -> Iterator[list[Instance]]:

@@ -488,6 +488,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     audit.GrantHistory: Rule(
         "read access to the object, or `cluster:read`", may_read_whole_history
     ),
+    audit.RecentLockList: listing("lock:read", "locks"),
     tickets.WaitList: listing("lock:read", "awaited"),
     search.NameSearch: Rule("any permission (filtered)", _may_do_anything),
     auth.AuthEnable: _ROOT_ONLY,

@@ -147,5 +147,37 @@ class GrantHistoryResult(Struct, array_like=True):
     more: bool = False
 
 
+class RecentLockList(RepeatableRequest["RecentLockListResult"], tag="cluster.recent_locks"):
+    """List the 50 locks that were last acquired or released, within the retained history."""
+
+    namespace: str = "default"
+
+
+class RecentLock(Struct, array_like=True):
+    """A lock, and the holder that last acquired or released it.
+
+    Attributes:
+        name: The name of the lock.
+        owner: The holder.
+        application: The application name of the holder's session.
+        host: Its host name.
+        pid: Its process id.
+        time_ms: Unix time of the acquisition or release, accurate to a second.
+    """
+
+    name: str
+    owner: str
+    application: str
+    host: str
+    pid: int
+    time_ms: int
+
+
+class RecentLockListResult(Struct, array_like=True):
+    """Answer to `RecentLockList`, the most recently used lock first."""
+
+    locks: list[RecentLock]
+
+
 # Names of earlier releases, which programs may still use.
 REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

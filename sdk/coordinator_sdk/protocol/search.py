@@ -10,6 +10,8 @@ from .requests import RepeatableRequest
 class NameSearch(RepeatableRequest["SearchResult"], tag="cluster.search"):
     """Find the names that contain a text, ignoring case, among those that the caller may see.
 
+    Instances are also found by their address, and sessions by their host.
+
     Attributes:
         text: The text.
         namespace: The namespace in which the domains are searched.
@@ -29,7 +31,7 @@ class FoundName(Struct, array_like=True):
             for a document, or ``keys``.
         name: The name; for a session, its process.
         part: For a service, the instance; for a session or member, its id.
-        about: Further details, such as the holder of a lock.
+        about: Further details, such as the holder of a lock or the address that matched.
         holder_process: The holder as ``application@host/pid``, if it has an application name.
     """
 

@@ -238,7 +238,13 @@ class ServiceDiscover(RepeatableRequest["ServiceDiscoverResult"], tag="services.
 
 
 class ServiceList(ListGrants, RepeatableRequest["ServiceListResult"], tag="services.list"):
-    """List the services with the number of instances by status."""
+    """List the services with the number of instances by status.
+
+    ``contains`` selects the services that have an instance with this text in a tag or in its
+    address, ignoring case.
+    """
+
+    contains: str = ""
 
 
 class ServiceHistory(RepeatableRequest["ServiceHistoryResult"], tag="services.history"):

@@ -213,3 +213,18 @@ def test_a_snapshot_has_every_status():
     machine.apply(ServiceRegister(NS, "t", 1, "i1"))
     assert len(whole(model.snapshot(machine, ServiceWatch(NS, "")))) == 2
     assert [i.service for i in whole(model.snapshot(machine, ServiceWatch(NS, "s")))] == ["s"]
+
+
+def test_the_list_is_filtered_by_any_tag_or_address() -> None:
+    """A tag that the summary omits counts too, and a selected service keeps all its instances."""
+    machine = FakeMachine(DOMAIN)
+    machine.open_session(1)
+    many = [f"customer-{number}" for number in range(model.SUMMARY_TAGS_MAX)]
+    machine.apply(ServiceRegister(NS, "a", 1, "1", tags=many))
+    machine.apply(ServiceRegister(NS, "a", 1, "2", tags=["Prod"]))
+    machine.apply(ServiceRegister(NS, "a", 1, "3", tags=["west"]))
+    machine.apply(ServiceRegister(NS, "b", 1, "1", address="10.0.0.5", port=80))
+    expected = {"pROD": [("a", 3)], "west": [("a", 3)], "0.0.5:80": [("b", 1)], "absent": []}
+    for text, services in expected.items():
+        listed = whole(model.summaries(machine, ServiceList(NS, contains=text)))
+        assert [(each.service, each.instances) for each in listed] == services

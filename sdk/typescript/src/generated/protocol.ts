@@ -1837,6 +1837,23 @@ export interface Reauthenticate {
   token: string;
 }
 
+export interface RecentLock {
+  name: string;
+  owner: string;
+  application: string;
+  host: string;
+  pid: number;
+  time_ms: number;
+}
+
+export interface RecentLockList {
+  namespace?: string;
+}
+
+export interface RecentLockListResult {
+  locks: RecentLock[];
+}
+
 export interface Retention {
   max_age_ms: number;
   max_messages: number;
@@ -2270,6 +2287,7 @@ export interface ServiceList {
   max_staleness_ms?: number;
   limit?: number;
   page?: string;
+  contains?: string;
 }
 
 export interface ServiceListResult {
@@ -2900,6 +2918,7 @@ export interface Operations {
   "cluster.members": { params: ClusterMembers; result: ClusterMembersResult; item: never };
   "cluster.metrics": { params: ClusterMetrics; result: ClusterMetricsResult; item: never };
   "cluster.move_leader": { params: LeaderMove; result: LeaderMoveResult; item: never };
+  "cluster.recent_locks": { params: RecentLockList; result: RecentLockListResult; item: never };
   "cluster.revision_at": { params: RevisionAt; result: RevisionAtResult; item: never };
   "cluster.search": { params: NameSearch; result: SearchResult; item: never };
   "cluster.slow": { params: SlowList; result: SlowListResult; item: never };
@@ -3185,7 +3204,7 @@ export type GrantDomain = (typeof GRANT_DOMAINS)[number];
 
 /** The operations that have each of the common parameters. */
 export const OPERATIONS_WITH = {
-  namespace: ["cluster.blame", "cluster.grants", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
+  namespace: ["cluster.blame", "cluster.grants", "cluster.recent_locks", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
   page: ["consumers.dead", "consumers.in_flight", "consumers.list", "consumers.positions", "elections.list", "groups.list", "jobs.list", "latches.list", "leases.list", "limits.list", "locks.list", "namespaces.list", "quotas.usage", "schedules.list", "semaphores.list", "services.discover", "services.list", "sessions.list", "topics.last", "topics.list", "topics.planned"],
   revision: ["cluster.hash", "consumers.get", "consumers.list", "discovery.get", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.compact", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.list", "topics.rules"],
   serializable: ["consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read", "topics.rules"],
