@@ -140,6 +140,8 @@ def shop(client: Client) -> Iterator[int]:
             for waiter, its_client in waiters.items():
                 with application(waiter):
                     joins.callback(wait_in_line(its_client, name, None).join, 10)
+        with application("billing"), connected().locks.lock("invoices/1042"):
+            pass
         for election in ("scheduler", "invoices"):
             with application("billing"):
                 stack.enter_context(connected().elections.lead(election, value=b"10.0.3.11:8080"))

@@ -175,3 +175,107 @@ def test_the_menu_collapses_unused_primitives(tab: Tab, client: Client) -> None:
     client.groups.latch("warm", ["cache", "web"]).arrive("web")
     tab.page.clock.fast_forward(15_000)
     expect(latches).to_be_visible()
+
+
+def test_briefly_held_locks_are_listed(tab: Tab, client: Client) -> None:
+    """Both pages link them to their history, and a row stays in place when its lock is acquired."""
+    for name in ("audit", "ledger"):
+        with client.locks.lock(name):
+            pass
+    tab.open()
+    tab.shows(re.compile(rf"ledger\s*used .* ago by {PROCESS}"))
+    expect(tab.fact("locks")).to_have_text("0")
+    tab.go("locks")
+    expect(cell(tab, "ledger", "Holder")).to_have_text(re.compile(rf"{PROCESS}\s*Last holder"))
+    tab.lacks("Create one")
+    assert tab.violations() == []
+    link = tab.content.get_by_role("link", name="ledger")
+    place = link.bounding_box()
+    with client.locks.lock("ledger"):
+        expect(cell(tab, "ledger", "Holder")).to_contain_text("Current holder")
+        assert link.bounding_box() == place
+    link.click()
+    expect(tab.fact("history")).to_contain_text("Released")
+
+
+def test_a_service_is_found_by_any_tag_and_by_address(tab: Tab, client: Client) -> None:
+    """The filter covers tags that the list omits, and the search leads to the instance."""
+    tags = [*(f"customer-{number}" for number in range(30)), "prod"]
+    client.services.register_permanent("pay", instance="pay-1", address="10.0.0.5", tags=tags)
+    client.services.register_permanent("mail", instance="10.0.0.50", address="10.0.0.6")
+    tab.open("services")
+    for text, name in (("prod", "pay"), ("10.0.0.6", "mail")):
+        tab.content.get_by_label("Filter services").fill(text)
+        expect(tab.content.get_by_role("table").get_by_role("link")).to_have_text([name])
+    tab.page.keyboard.press("Control+k")
+    tab.page.get_by_role("combobox", name="Command").fill("10.0.0.5")
+    tab.page.keyboard.press("Enter")
+    expect(tab.fact("instance")).to_contain_text("prod")
+
+
+def test_the_headline_counts_unhealthy_instances(tab: Tab, client: Client) -> None:
+    """It does so even though the service is available, and therefore has no finding."""
+    with (
+        client.services.register("pay", instance="a"),
+        client.services.register("pay", instance="b"),
+        client.services.register("pay", instance="c", status="critical") as instance,
+    ):
+        tab.open()
+        expect(tab.fact("issues")).to_have_text("1 instance is critical.")
+        instance.set_status("warning")
+        expect(tab.fact("issues")).to_have_text("1 instance has a warning.")
+        instance.set_status("passing")
+        expect(tab.fact("issues")).to_have_text("No issues.")
+
+
+def test_sessions_are_sorted_by_process(tab: Tab) -> None:
+    """The remaining time, which changes with every renewal, does not decide the order."""
+    with httpx.Client(base_url=f"{tab.url}/v1", trust_env=False) as http:
+        for name, ttl_ms in (("web", 1_000_000), ("api", 2_000_000), ("mail", 3_000_000)):
+            http.post("/sessions", json={"application": name, "ttl_ms": ttl_ms}).raise_for_status()
+    tab.open("sessions")
+    names = tab.content.get_by_role("table", name="Sessions").get_by_role("link")
+    expect(names).to_contain_text(["api", "mail", "web"])
+
+
+def test_the_focus_follows_an_instance_through_maintenance(tab: Tab, client: Client) -> None:
+    """It survives the dialog, the replacement of the button, and the move of the row."""
+    for name in ("pay-1", "pay-2", "pay-3"):
+        client.services.register_permanent("pay", instance=name, address="10.0.0.5")
+    tab.open("services", "pay")
+    start = tab.content.get_by_role("button", name="Start maintenance… pay-3")
+    start.press("Enter")
+    tab.page.get_by_role("button", name="Cancel").press("Enter")
+    expect(start).to_be_focused()
+    for following in ("Return to service… pay-3", "Drain… pay-3"):
+        tab.page.keyboard.press("Enter")
+        tab.page.get_by_role("dialog").get_by_label("Reason").press("Enter")
+        expect(tab.content.get_by_role("button", name=following)).to_be_focused()
+
+
+RECORD_TIME_LABELS = """
+const context = CanvasRenderingContext2D.prototype;
+const { clearRect, fillText } = context;
+context.clearRect = function (...area) {
+  this.canvas.dataset.labels = "";
+  clearRect.apply(this, area);
+};
+context.fillText = function (text, x, y) {
+  const { actualBoundingBoxLeft: left, actualBoundingBoxRight: right } = this.measureText(text);
+  const isWhole = x - left >= 0 && x + right <= this.canvas.width;
+  if (String(text).includes(":")) this.canvas.dataset.labels += isWhole ? "whole " : "clipped ";
+  fillText.call(this, text, x, y);
+};
+"""
+
+
+def test_a_narrow_chart_has_whole_time_labels(tab: Tab, server: EmbeddedCoordinator) -> None:
+    """There are at least two, half a minute and four minutes after startup."""
+    tab.page.add_init_script(RECORD_TIME_LABELS)
+    tab.page.set_viewport_size({"width": 360, "height": 760})
+    for samples in (3, 22):
+        for _ in range(samples):
+            server.clock.advance(10)
+        tab.open()
+        chart = tab.content.locator("canvas").first
+        expect(chart).to_have_attribute("data-labels", re.compile("^(whole ){2,}$"))

@@ -77,6 +77,22 @@ def test_an_outage_keeps_the_last_known_state(browser: Browser) -> None:
             tab.shows("after", "before")
 
 
+def test_a_draft_survives_a_restart(browser: Browser) -> None:
+    """The form keeps its text and the focus, and cannot be sent during the outage."""
+    with running() as server, tab_of(browser, server.url) as tab:
+        tab.open("topics", "orders")
+        draft = tab.content.get_by_label("Message", exact=True)
+        publish = tab.content.get_by_role("button", name="Publish to orders")
+        draft.fill("half a thought")
+        server.kill()
+        expect(publish).to_be_disabled()
+        server.start()
+        expect(publish).to_be_enabled()
+        expect(draft).to_be_focused()
+        publish.click()
+        expect(tab.fact("tail")).to_contain_text("half a thought")
+
+
 def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
     """However long an answer took, as while a leader is elected, the next change shows soon."""
     held: dict[WebSocketRoute, list[str | bytes]] = {}

@@ -64,7 +64,7 @@ def test_changes_show_without_a_reload(tab: Tab, client: Client) -> None:
         wait_in_line(client, "brief", "next", "other")
         tab.shows("next", "together with other")
         tab.go("locks")
-    tab.lacks("brief")
+    expect(tab.content.get_by_role("row").filter(has_text="brief")).to_contain_text("Free")
     tab.go("overview")
     tab.shows("Recent events", "scheduler", re.compile(r"revision \d+"))
     assert written.revision > 0

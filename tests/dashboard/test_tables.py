@@ -75,7 +75,7 @@ def test_an_age_sorts_oldest_first_and_a_row_opens_its_page(
         tab.content.locator("td[data-label='Waiting']").first.click()
         expect(tab.page).to_have_url(re.compile("#/locks/older$"))
         tab.content.get_by_role("link", name="← Locks").click()
-        names.first.press("Enter")
+        names.filter(has_text="older").press("Enter")
         expect(tab.content.get_by_role("heading", name="older", exact=True)).to_be_focused()
 
 

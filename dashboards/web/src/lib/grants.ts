@@ -52,3 +52,9 @@ export interface Kind<Info, H extends Holder> {
   hasReason: boolean;
   end: (client: Confirmed, name: string, holder: H, reason: string, isShared: boolean) => Promise<unknown>;
 }
+
+/** The held objects, followed by the recently used ones that are not among them. */
+export function withRecent<T extends { name: string }>(held: T[], recent: T[]): T[] {
+  const names = new Set(held.map(({ name }) => name));
+  return [...held, ...recent.filter(({ name }) => !names.has(name))];
+}

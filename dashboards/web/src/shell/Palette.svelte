@@ -59,8 +59,14 @@
       run: () => goTo(found),
     }));
     // Among equal matches, pages come before names.
-    return [...fitting, ...names].sort((a, b) => rankOf(text, a.words) - rankOf(text, b.words));
+    return [...fitting, ...names].sort((a, b) => rank(a) - rank(b));
   });
+
+  /** An instance at the typed address is an exact match, whatever its name. */
+  function rank({ words, noun, hint }: Command): number {
+    const isAtAddress = noun === "Instance" && `${hint}:`.startsWith(`${text}:`);
+    return isAtAddress ? 0 : rankOf(text, words);
+  }
 
   $effect(() => {
     const wanted = text;
@@ -119,7 +125,7 @@
     aria-expanded="true"
     aria-controls="{uid}-list"
     aria-activedescendant={shown.length ? `${uid}-${chosen}` : undefined}
-    placeholder="Search for a page, name or revision…"
+    placeholder="Search for a page, name, host, address or revision…"
     autocomplete="off"
     spellcheck="false"
     bind:value={typed}

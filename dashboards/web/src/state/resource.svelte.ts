@@ -50,6 +50,8 @@ export interface Options<T> {
   follows?: () => unknown;
   /** Whether the data has no history: then the present is loaded even while the past is shown. */
   isLiveOnly?: boolean;
+  /** Whether a short answer can take a long scan: then it has the cooldown of a long list. */
+  isScan?: boolean;
 }
 
 export class Resource<T> {
@@ -244,7 +246,7 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     // A failed or slow load may only have waited for a leader, which costs the member nothing:
     // only two slow loads in a row count as expensive.
     const items = result.error ? 0 : itemsOf(result.value);
-    const factor = items > PAGE_ITEMS ? LONG_LIST_COOLDOWN_FACTOR : COOLDOWN_FACTOR;
+    const factor = options.isScan || items > PAGE_ITEMS ? LONG_LIST_COOLDOWN_FACTOR : COOLDOWN_FACTOR;
     const cooldownMs = Math.max(factor * Math.min(previousMs, tookMs), COOLDOWN_PER_ITEM_MS * items);
     cooldownUntil = performance.now() + cooldownMs;
     previousMs = tookMs;

@@ -22,6 +22,7 @@
 
   const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
   const ALONE_S = 10;
+  const LABEL_SPACE_PX = 90;
   const DASHES = [[], [4, 3], [1, 3], [8, 3, 1, 3]];
   let width = $state(0);
   let chart: uPlot | undefined;
@@ -46,13 +47,13 @@
         height,
         cursor: { points: { size: 6 }, y: false, ...(together && { sync: { key: together } }) },
         legend: { show: false },
-        padding: [8, 28, 0, 0],
+        padding: [8, 32, 0, 0],
         scales: {
           x: { range: ({ data: [times] }, min, max) => timeRange(times, min, max) },
           y: { range: (_, __, max) => [0, Math.max((max ?? 0) * 1.15, 1)] },
         },
         axes: [
-          { ...axis, size: 28, space: 70, values: (_, ticks) => ticks.map(time) },
+          { ...axis, size: 28, splits: timeTicks, values: (_, ticks) => ticks.map(time) },
           { ...axis, size: 42, space: 30, values: (_, ticks) => ticks.map(COMPACT.format) },
         ],
         series: [
@@ -77,6 +78,12 @@
   function timeRange(times: ArrayLike<number>, min: number, max: number): [number, number] {
     const only = times.length === 1 ? times[0] : undefined;
     return only === undefined ? [min, max] : [only - ALONE_S, only];
+  }
+
+  /** Label both ends, and evenly between them. A narrow chart may contain none of uPlot's round times. */
+  function timeTicks({ width }: uPlot, _axis: number, min: number, max: number): number[] {
+    const gaps = Math.max(1, Math.floor(width / LABEL_SPACE_PX) - 1);
+    return Array.from({ length: gaps + 1 }, (_, at) => min + ((max - min) * at) / gaps);
   }
 
   function isolated({ data }: uPlot, series: number): number[] {

@@ -1,11 +1,12 @@
 <!-- Confirms an irreversible action: says what will happen, and may require typing a name. -->
 <script lang="ts">
-  import type { Snippet } from "svelte";
+  import { onDestroy, type Snippet } from "svelte";
 
   import type { Confirmed } from "../lib/destructive";
   import { modal } from "../lib/modal";
   import { Attempt } from "../state/attempt.svelte";
   import { cluster } from "../state/cluster.svelte";
+  import { rememberFocus } from "../state/focus.svelte";
   import Field from "./Field.svelte";
 
   interface Props {
@@ -38,6 +39,8 @@
   let typed = $state("");
   const attempt = new Attempt();
   const isAllowed = $derived(isReady && !attempt.isBusy && (!name || typed === name));
+
+  onDestroy(rememberFocus());
 
   function submit(event: SubmitEvent): void {
     event.preventDefault();

@@ -1,22 +1,36 @@
-<!-- All locks, semaphores or elections that are held, the longest queue first. -->
+<!-- All locks, semaphores or elections that are held or were used recently. -->
 <script lang="ts" generics="Info extends { name: string }, H extends Holder">
-  import { holdersOf, type Holder, type Kind } from "../lib/grants";
+  import { untrack } from "svelte";
+
+  import { count } from "../lib/format";
+  import { holdersOf, withRecent, type Holder, type Kind } from "../lib/grants";
   import { holderName } from "../lib/holders";
   import { hideReleasedLocks } from "../state/resolved";
   import { read } from "../state/resource.svelte";
+  import { ticking } from "../state/ticking.svelte";
   import Listing from "./Listing.svelte";
   import type { Column } from "./table";
 
-  let { kind, columns }: { kind: Kind<Info, H>; columns: Column<Info>[] } = $props();
+  let { kind, columns, recent }: { kind: Kind<Info, H>; columns: Column<Info>[]; recent: Info[] } = $props();
+
+  const LONG_HELD_MS = 60_000;
 
   // svelte-ignore state_referenced_locally -- another kind is another page
   const answer = read(`${kind.domain}.list`);
   const held = $derived(
     ((answer.value as Record<string, Info[]> | undefined)?.[kind.domain] ?? [])
       .map((info) => ({ info, ...kind.grantOf(info) }))
-      .filter((grant) => grant.holder || grant.shared)
-      .toSorted((a, b) => b.waiting - a.waiting || (a.name < b.name ? -1 : 1)),
+      .filter((grant) => grant.holder || grant.shared),
   );
+  // Rows are sorted by name, so that a busy lock keeps its place. Free locks must not bury the long-held ones.
+  const items = $derived.by(() => {
+    const before = recent.length ? untrack(() => ticking.now) - LONG_HELD_MS : 0;
+    const longHeld = held.filter((grant) => holdersOf(grant).some(({ since_ms }) => since_ms < before));
+    const first = new Set(longHeld.map(({ name }) => name));
+    const all = withRecent(held.map(({ info }) => info), recent);
+    return all.sort((a, b) => Number(first.has(b.name)) - Number(first.has(a.name)) || (a.name < b.name ? -1 : 1));
+  });
+  const free = $derived(items.length - held.length);
   const waiting = $derived(held.reduce((sum, grant) => sum + grant.waiting, 0));
   hideReleasedLocks((name) =>
     kind.domain === "locks" && answer.value ? holdersOf(held.find((grant) => grant.name === name)) : undefined,
@@ -30,8 +44,8 @@
 <Listing
   {...kind}
   of={answer}
-  items={held.map(({ info }) => info)}
+  {items}
   {columns}
   {wordsOf}
-  about={kind.about(held.length, waiting)}
+  about={kind.about(held.length, waiting) + (free ? ` Also showing ${count(free)} recently used.` : "")}
 />

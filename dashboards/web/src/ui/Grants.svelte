@@ -8,13 +8,13 @@
   import GrantPage from "./GrantPage.svelte";
   import type { Column } from "./table";
 
-  type Props = Omit<ComponentProps<typeof GrantPage<Info, H>>, "name"> & { columns: Column<Info>[] };
+  type Props = Omit<ComponentProps<typeof GrantPage<Info, H>>, "name"> & { columns: Column<Info>[]; recent?: Info[] };
 
-  let { kind, columns, details, loss }: Props = $props();
+  let { kind, columns, recent = [], details, loss }: Props = $props();
 </script>
 
 {#if place.name}
   {#key place.name}<GrantPage {kind} {details} {loss} name={place.name} />{/key}
 {:else}
-  <GrantList {kind} {columns} />
+  <GrantList {kind} {columns} {recent} />
 {/if}

@@ -3,6 +3,7 @@
   import type { ClusterFinding } from "coordinator-sdk/protocol";
 
   import { count } from "../lib/format";
+  import { keepFocus } from "../state/focus.svelte";
   import { place } from "../state/place.svelte";
   import Badges from "./Badges.svelte";
   import { severityOf } from "./problems";
@@ -47,6 +48,7 @@
   const rows = $derived(ordered.slice(0, step + extraRows));
   const visible = $derived(fitted(columns, width || Infinity, order));
   const isStacked = $derived(width > 0 && widthOf(visible) > width);
+  keepFocus(() => rows);
 
   /** Follow a row's link after a click anywhere in the row, unless the click had another purpose. */
   function open({ target }: MouseEvent, item: T): void {

@@ -2,11 +2,16 @@
   import type { LockHolder, LockInfo } from "coordinator-sdk/protocol";
 
   import type { Grant, Kind } from "../../lib/grants";
-  import { plural } from "../../lib/format";
+  import { plural, span } from "../../lib/format";
   import { fullName, holderName, ownerNote } from "../../lib/holders";
   import { place } from "../../state/place.svelte";
+  import { recentLocks, type ListedLock } from "../../state/recent-locks.svelte";
+  import { ticking } from "../../state/ticking.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import Since from "../../ui/Since.svelte";
   import type { Column } from "../../ui/table";
+
+  const recent = recentLocks();
 
   function grantOf({ shared, holders, ...lock }: LockInfo): Grant<LockHolder> {
     const queue = lock.queue.map((waiter) => ({
@@ -23,7 +28,7 @@
     return { ...lock, queue, holder: null, shared: { taken: holders.length, holders } };
   }
 
-  const LOCKS: Kind<LockInfo, LockHolder> = {
+  const LOCKS: Kind<ListedLock, LockHolder> = {
     domain: "locks",
     grantOf,
     noun: "lock",
@@ -46,23 +51,46 @@
       }),
   };
 
-  const COLUMNS: Column<LockInfo>[] = [
+  function tone({ last }: ListedLock): string {
+    return last ? "dim" : "";
+  }
+
+  function holderNote({ holder, last, shared, holders }: ListedLock): string {
+    const party = holder ?? last;
+    const role = last ? "Last holder" : shared ? `Shared, ${plural(holders.length, "holder")}` : "Current holder";
+    return [party && ownerNote(party), role].filter(Boolean).join(" · ");
+  }
+
+  function heldText({ holder, last }: ListedLock): string {
+    if (last) return `Free, used ${span(ticking.now - last.time_ms)} ago`;
+    return holder ? span(ticking.now - holder.since_ms) : "";
+  }
+
+  const COLUMNS: Column<ListedLock>[] = [
     {
       title: "Holder",
       kind: "name",
-      value: ({ holder }) => (holder ? holderName(holder) : undefined),
-      note: ({ holder, shared, holders }) =>
-        [holder && ownerNote(holder), shared && `Shared, ${plural(holders.length, "holder")}`].filter(Boolean).join(" · "),
+      value: ({ holder, last }) => (holder ? holderName(holder) : last && holderName(last)),
+      note: holderNote,
+      tone,
       isOptional: true,
     },
-    { title: "Held for", kind: "age", width: 100, value: ({ holder }) => holder?.since_ms },
+    { title: "Held for", kind: "age", width: 110, value: ({ holder }) => holder?.since_ms, text: heldText, cell: held, tone },
     { title: "Waiting", kind: "number", width: 90, value: ({ waiting }) => waiting },
     { title: "Fencing token", kind: "number", width: 130, value: ({ holder }) => holder?.token, isOptional: true },
     { title: "Reason", value: ({ holder }) => holder?.reason, isOptional: true },
   ];
 </script>
 
-<Grants kind={LOCKS} columns={COLUMNS}>
+{#snippet held({ holder, last }: ListedLock)}
+  <span class="held">
+    {#if last}
+      <span>Free, used</span> <span class="small"><Since ms={last.time_ms} /> ago</span>
+    {:else if holder}<Since ms={holder.since_ms} />{/if}
+  </span>
+{/snippet}
+
+<Grants kind={{ ...LOCKS, command: recent.locks ? LOCKS.command : "" }} columns={COLUMNS} recent={recent.locks ?? []}>
   {#snippet details(holder)}
     {#if holder.reason}<span class="small">Reason: {holder.reason}</span>{/if}
     {#if holder.also.length}
@@ -87,3 +115,12 @@
     The former holder will keep running and may not notice immediately.
   {/snippet}
 </Grants>
+
+<style>
+  /* A row has the same height whether its lock is held or free. */
+  .held {
+    display: grid;
+    align-content: center;
+    min-height: 2lh;
+  }
+</style>

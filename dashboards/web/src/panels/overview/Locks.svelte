@@ -1,8 +1,11 @@
-<!-- The locks that are held, the longest queue first. A shared lock counts once, as on its page. -->
+<!-- The held locks with the longest queues, and the most recently used ones. A shared lock counts once, as on its page. -->
 <script lang="ts">
   import { count } from "../../lib/format";
+  import { withRecent } from "../../lib/grants";
   import { fullName } from "../../lib/holders";
+  import { recentLocks, type ListedLock } from "../../state/recent-locks.svelte";
   import { hideReleasedLocks } from "../../state/resolved";
+  import Since from "../../ui/Since.svelte";
   import Summary from "./Summary.svelte";
   import { polled } from "./polled";
 
@@ -10,6 +13,8 @@
   const locks = $derived(
     (answer.value?.locks ?? []).filter(({ holder, shared }) => holder || shared).sort((a, b) => b.waiting - a.waiting),
   );
+  const recent = recentLocks();
+  const items = $derived(withRecent<ListedLock>(locks, recent.locks ?? []));
   hideReleasedLocks((name) => {
     if (!answer.value) return undefined;
     const lock = locks.find((each) => each.name === name);
@@ -17,10 +22,22 @@
   });
 </script>
 
-<Summary title="Locks" panel="locks" of={answer} items={locks} nameOf={({ name }) => name} total="held" empty="No locks are held.">
-  {#snippet detail({ holder, holders, shared, waiting })}
+<Summary
+  title="Locks"
+  panel="locks"
+  of={answer}
+  {items}
+  nameOf={({ name }) => name}
+  counted={locks.length}
+  total="held"
+  isByName
+  empty="No locks are held."
+>
+  {#snippet detail({ holder, holders, shared, waiting, last })}
     {#if waiting}<span class="dim">{count(waiting)} waiting ·</span>{/if}
-    {#if shared}
+    {#if last}
+      <span class="dim">used <Since ms={last.time_ms} /> ago by <span class="name">{fullName(last)}</span></span>
+    {:else if shared}
       <span class="dim">shared by</span> {count(holders.length)}
     {:else}
       <span class="dim">held by</span> <span class="name">{holder && fullName(holder)}</span>

@@ -21,6 +21,10 @@
   const seesCluster = $derived(session.may("cluster:read"));
   const sample = $derived(cluster.sample);
   const findings = $derived(health.findings);
+  let services = $state<ReturnType<typeof Services>>();
+  // An unhealthy instance is not a finding as long as its service has healthy ones.
+  const critical = $derived(services ? services.instancesWith("critical") : 0);
+  const warning = $derived(services?.instancesWith("warning"));
 </script>
 
 <Head title="Overview">
@@ -30,7 +34,11 @@
     {:else}
       {#if findings.length}
         <strong class={toneOf(findings)} data-fact="issues">{plural(findings.length, "issue")}.</strong>
-      {:else if health.sinceMs && cluster.acceptsWrites && !cluster.unreachable.length}
+      {:else if critical}
+        <strong class="warn" data-fact="issues">{plural(critical, "instance is", "instances are")} critical.</strong>
+      {:else if warning}
+        <strong class="warn" data-fact="issues">{plural(warning, "instance has", "instances have")} a warning.</strong>
+      {:else if critical === 0 && health.sinceMs && cluster.acceptsWrites && !cluster.unreachable.length}
         <strong class="ok" data-fact="issues">No issues.</strong>
       {/if}
       {#if sample}
@@ -46,7 +54,7 @@
 <Findings findings={health.issues} />
 
 <div class="cards">
-  {#if session.may("service:read")}<Services />{/if}
+  {#if session.may("service:read")}<Services bind:this={services} />{/if}
   {#if session.may("lock:read")}<Locks />{/if}
   {#if session.may("election:read")}<Leaders />{/if}
   {#if session.may("topic:subscribe")}<Topics />{/if}

@@ -14,6 +14,12 @@
     (answer.value?.services ?? []).toSorted((a, b) => trouble(b) - trouble(a) || b.instances - a.instances),
   );
 
+  /** The number of instances that have a status; undefined while the services load. */
+  export function instancesWith(status: string): number | undefined {
+    if (!answer.value && !answer.error) return undefined;
+    return services.reduce((sum, { statuses }) => sum + (statuses[status] ?? 0), 0);
+  }
+
   function toneOf({ statuses }: ServiceSummary): string {
     if (!statuses["passing"] && !statuses["warning"]) return "bad";
     return statuses["critical"] || statuses["warning"] ? "warn" : "dim";

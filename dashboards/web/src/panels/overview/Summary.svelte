@@ -18,22 +18,27 @@
     nameOf: (item: T) => string;
     /** The words after the number of items. */
     total: string;
+    /** The number before those words, if it does not include all items. */
+    counted?: number;
+    /** Whether to sort the shown items by name, because their relevance changes all the time. */
+    isByName?: boolean;
     empty: string;
     detail: Snippet<[T]>;
   }
 
-  let { title, panel, of, items, nameOf, total, empty, detail }: Props = $props();
+  let { title, panel, of, items, nameOf, total, counted, isByName = false, empty, detail }: Props = $props();
 
   const SHOWN = 6;
   const troubled = $derived(new Set(health.on(panel).map(({ name }) => name)));
-  const shown = $derived(
+  const first = $derived(
     items.toSorted((a, b) => Number(troubled.has(nameOf(b))) - Number(troubled.has(nameOf(a)))).slice(0, SHOWN),
   );
+  const shown = $derived(isByName ? first.toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1)) : first);
 </script>
 
 <Card {title}>
   {#snippet aside()}
-    {#if of.value}<a href={href(panel)}><span data-fact={panel}>{count(items.length)}</span> {total}</a>{/if}
+    {#if of.value}<a href={href(panel)}><span data-fact={panel}>{count(counted ?? items.length)}</span> {total}</a>{/if}
   {/snippet}
   <Loaded {of}>
     {#if items.length}

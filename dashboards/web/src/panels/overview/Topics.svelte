@@ -1,4 +1,4 @@
-<!-- The topics, the one with the most published messages first. -->
+<!-- The topics with the most published messages. -->
 <script lang="ts">
   import { plural, size } from "../../lib/format";
   import Summary from "./Summary.svelte";
@@ -15,6 +15,7 @@
   items={topics}
   nameOf={({ topic }) => topic}
   total={topics.length === 1 ? "topic" : "topics"}
+  isByName
   empty="No topics exist."
 >
   {#snippet detail({ messages, bytes })}<span class="dim">{plural(messages, "message")} · {size(bytes)}</span>{/snippet}

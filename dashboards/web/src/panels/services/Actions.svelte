@@ -2,6 +2,8 @@
 <script lang="ts">
   import type { Instance } from "coordinator-sdk/protocol";
 
+  import { keepFocus } from "../../state/focus.svelte";
+
   let { instance, operate }: { instance: Instance; operate: (instance: Instance, status: string) => void } = $props();
 
   const choices = $derived(
@@ -9,6 +11,7 @@
       ? { passing: "Return to service…" }
       : { draining: "Drain…", maintenance: "Start maintenance…" },
   );
+  keepFocus(() => choices);
 </script>
 
 <span class="row">

@@ -2,7 +2,10 @@
   import type { ServiceSummary } from "coordinator-sdk/protocol";
 
   import { count, plural } from "../../lib/format";
+  import { records } from "../../lib/systemkey";
+  import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
+  import { resource } from "../../state/resource.svelte";
   import { serviceSummaries } from "../../state/services.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
@@ -17,7 +20,22 @@
   import StatusFilter from "./StatusFilter.svelte";
   import Tags from "./Tags.svelte";
 
+  const TYPING_PAUSE_MS = 150;
+
   const answer = serviceSummaries();
+  const wanted = $derived(place.wanted.trim());
+  // A summary has only some of the tags and none of the addresses, so the member matches those.
+  const byInstance = resource({
+    key: () => wanted,
+    ask: async (revision) => {
+      const text = place.wanted.trim();
+      if (text) await new Promise((resolve) => setTimeout(resolve, TYPING_PAUSE_MS));
+      if (!text || text !== place.wanted.trim()) return { services: [], next: "" };
+      return cluster.client.call("services.list", { namespace: place.namespace, revision, contains: text });
+    },
+    scopes: () => (wanted ? [records(place.namespace, "services", "instance")] : []),
+  });
+  const matchedNames = $derived(new Set(byInstance.value?.services.map(({ service }) => service)));
   const status = $derived(place.filters.get("status") ?? "");
   const services = $derived(answer.value?.services ?? []);
   const shown = $derived(
@@ -40,6 +58,10 @@
     },
     { title: "Tags", text: (service) => tagsOf(service).join(" "), cell: tags, isOptional: true },
   ];
+
+  const items = $derived(
+    matching(shown, COLUMNS, ({ service }) => (matchedNames.has(service) ? [wanted] : badgesOf("services", service))),
+  );
 
   function statusText({ statuses }: ServiceSummary): string {
     return STATUSES.flatMap((name) => (statuses[name] ? `${count(statuses[name])} ${name}` : [])).join(" ");
@@ -73,9 +95,9 @@
 
 <Card>
   <List
-    of={answer}
+    of={answer.value && wanted && !items.length ? byInstance : answer}
     total={services.length}
-    items={matching(shown, COLUMNS, ({ service }) => badgesOf("services", service))}
+    {items}
     keyOf={({ service }) => service}
     href={({ service }) => href("services", [service])}
     problems={({ service }) => problemsOf("services", service)}

@@ -10,9 +10,7 @@
   import Time, { timeLeft } from "./Time.svelte";
 
   const answer = read("leases.list", undefined, { everyMs: 3_000 });
-  const leases = $derived(
-    (answer.value?.leases ?? []).toSorted((a, b) => a.remaining_ms - b.remaining_ms),
-  );
+  const leases = $derived(answer.value?.leases ?? []);
 
   const COLUMNS: Column<LeaseInfo>[] = [
     { title: "Lease", kind: "name", value: ({ lease }) => lease },

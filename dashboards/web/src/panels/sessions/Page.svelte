@@ -9,7 +9,7 @@
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
   import { matching } from "../../ui/matching";
-  import type { Column } from "../../ui/table";
+  import { sorted, type Column } from "../../ui/table";
   import Leases from "./Leases.svelte";
   import { awaitedBy, heldBy } from "./objects";
   import Time, { timeLeft } from "./Time.svelte";
@@ -17,8 +17,7 @@
   const NAMES_SHOWN = 3;
   const answer = read("sessions.list", undefined, { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
-  // Sessions closest to expiry come first.
-  const shown = $derived(sessions.toSorted((a, b) => a.remaining_ms - b.remaining_ms));
+  const shown = $derived(sorted<SessionInfo>(sessions, { column: { title: "", value: process }, isDescending: false }));
 
   function moreOf(names: string[]): string {
     return names.length > NAMES_SHOWN ? `and ${count(names.length - NAMES_SHOWN)} more` : "";

@@ -35,7 +35,8 @@
   const rate = $derived(topic.value && !place.isPast && measured.add([topic.value], Date.now()).get(name));
   let dialog = $state<"" | "keep" | "delete">("");
   const mayOperate = $derived(session.mayChange("topic:operate", name));
-  const mayPublish = $derived(session.mayChange("topic:publish", name));
+  // The form stays during an outage, so that it keeps its draft.
+  const mayPublish = $derived(session.may("topic:publish", name, place.namespace));
 </script>
 
 <Detail domain="topics" {name}>
@@ -75,7 +76,7 @@
       {#if mayPublish}<Card title="Publish"><Publish {name} /></Card>{/if}
     </div>
     {#if current && !isAtMessage}<Earlier topic={current} />{/if}
-    {#if mayPublish}{#key place.namespace}<Planned topic={name} />{/key}{/if}
+    {#if mayPublish && session.canChange}{#key place.namespace}<Planned topic={name} />{/key}{/if}
     <Card title="Subscriptions on this member"><Subscriptions topic={name} /></Card>
   {/if}
   <Card title="Change history"><Changes domain="topics" {name} follows={topic.value?.retention} /></Card>

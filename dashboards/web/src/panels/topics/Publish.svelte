@@ -3,6 +3,7 @@
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
+  import { session } from "../../state/session.svelte";
   import { moment, parseMoment, zoneHint } from "../../state/times.svelte";
 
   let { name }: { name: string } = $props();
@@ -42,7 +43,7 @@
   <label for="{uid}-at">Delay until{zoneHint()} (optional)</label>
   <input id="{uid}-at" type="datetime-local" step="1" bind:value={at} />
   <div class="row">
-    <button type="submit" class="primary" disabled={attempt.isBusy}>Publish to {name}</button>
+    <button type="submit" class="primary" disabled={attempt.isBusy || !session.canChange}>Publish to {name}</button>
     <span role="status">{published}</span>
     {#if attempt.problem}<span class="bad" role="alert">{attempt.problem}</span>{/if}
   </div>
