@@ -11,7 +11,6 @@ from typing import Any, Self, SupportsIndex, TypeVar
 
 from .errors import InvalidRequest
 from .files import read_secret
-from .trust import dialling_context, readable_pem
 
 __all__ = ["TLS", "ApiKey", "Credential", "Password", "Token"]
 
@@ -176,6 +175,8 @@ class TLS(_Unpicklable):
             OSError: A file cannot be read.
             ssl.SSLError: A file has invalid contents.
         """
+        from .trust import dialling_context, readable_pem  # Only TLS needs this module.
+
         context = dialling_context(self.ca)
         # The system's policy may be stricter.
         context.minimum_version = max(context.minimum_version, ssl.TLSVersion.TLSv1_2)

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 from ..credentials import TLS
 from ..errors import ConnectFailed, InvalidRequest
 from ..protocol.frames import ALPN_STANDBY
-from ..trust import dialling_context, is_encrypted
 
 if TYPE_CHECKING:
     from .endpoints import Endpoint
@@ -139,6 +138,8 @@ class TlsContexts:
         return tuple(stamps)
 
     def _make_context(self) -> ssl.SSLContext:
+        from ..trust import dialling_context  # Only TLS needs this module.
+
         tls = self._tls
         try:
             return tls.context()
@@ -155,6 +156,8 @@ class TlsContexts:
 
 def _unusable(tls: TLS, reason: str) -> InvalidRequest:
     """Return an error that says which file of the client certificate is unusable, and why."""
+    from ..trust import is_encrypted
+
     assert tls.cert is not None
     key = tls.cert if tls.key is None else tls.key
     with open(key, "rb") as file:
