@@ -1,7 +1,7 @@
 <!-- How to register a first service, with a command for this cluster, namespace and user. -->
 <script lang="ts">
   import { shellWord } from "../../lib/format";
-  import { DEFAULT_NAMESPACE, place } from "../../state/place.svelte";
+  import { DEFAULT_NAMESPACE, href, place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
 
@@ -10,7 +10,7 @@
       ...["coordctl", "--endpoints", location.origin],
       ...(session.user ? ["--user", session.user] : []),
       ...(place.namespace === DEFAULT_NAMESPACE ? [] : ["--namespace", place.namespace]),
-      ...["service", "register", "orders", "127.0.0.1:8080"],
+      ...["service", "register", "example", "127.0.0.1:8080"],
     ]
       .map(shellWord)
       .join(" "),
@@ -18,9 +18,12 @@
 </script>
 
 <div class="first">
-  <Card title="Register your first service">
+  <Card title="Register a service">
     <div class="stack">
-      <p>No services are registered. To register one, run this command in a terminal:</p>
+      <p>
+        No service has an instance now. <a href={href("services")}>Earlier ones</a> stay listed after their programs end.
+        To register one, run this command in a terminal:
+      </p>
       <pre class="pre" data-fact="first-service">{command}</pre>
       <p class="dim">
         The instance stays registered until you press <kbd>Ctrl</kbd> <kbd>C</kbd>. In a source checkout, use

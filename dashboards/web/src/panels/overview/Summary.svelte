@@ -65,7 +65,7 @@
 <style>
   li {
     display: grid;
-    grid-template-columns: minmax(35%, 1fr) minmax(0, auto);
+    grid-template-columns: minmax(42%, 1fr) minmax(0, auto);
     gap: 12px;
     padding: 5px 0;
   }

@@ -105,7 +105,7 @@
     label="Services"
     noun="service"
     none="No services are registered in this namespace."
-    command="coordctl service register orders 10.0.0.5:8080"
+    command="coordctl service register example 10.0.0.5:8080"
   />
 </Card>
 {#if !place.isPast && answer.value}<Departed present={new Set(services.map(({ service }) => service))} />{/if}
