@@ -85,7 +85,7 @@ def test_a_draft_survives_a_restart(browser: Browser) -> None:
         publish = tab.content.get_by_role("button", name="Publish to orders")
         draft.fill("half a thought")
         server.kill()
-        expect(publish).to_be_disabled()
+        expect(publish).to_have_count(0)
         server.start()
         expect(publish).to_be_enabled()
         expect(draft).to_be_focused()

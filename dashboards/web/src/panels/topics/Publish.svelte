@@ -43,7 +43,11 @@
   <label for="{uid}-at">Delay until{zoneHint()} (optional)</label>
   <input id="{uid}-at" type="datetime-local" step="1" bind:value={at} />
   <div class="row">
-    <button type="submit" class="primary" disabled={attempt.isBusy || !session.canChange}>Publish to {name}</button>
+    {#if session.canChange}
+      <button type="submit" class="primary" disabled={attempt.isBusy}>Publish to {name}</button>
+    {:else}
+      <span class="dim">You can send this message when the cluster accepts writes again.</span>
+    {/if}
     <span role="status">{published}</span>
     {#if attempt.problem}<span class="bad" role="alert">{attempt.problem}</span>{/if}
   </div>
