@@ -45,6 +45,12 @@ class _Connection:
         self.address = _address_of(request)
         self.name = verified_name(request)
         self._stream = weakref.ref(stream)
+        # The certificate is read now, because another thread may use the connection later.
+        tls = stream.get_extra_info("ssl_object")
+        self._accepts_any_name = tls is not None and not tls.context.check_hostname
+        certificate = None if tls is None else tls.getpeercert()
+        names = (certificate or {}).get("subjectAltName", ())
+        self._names = {value.lower() for kind, value in names if kind == "DNS"}
 
     def is_open(self) -> bool:
         if (stream := self._stream()) is None:
@@ -54,14 +60,7 @@ class _Connection:
 
     def is_valid_for(self, name: str) -> bool:
         """Tell whether a handshake for a name would have accepted this connection's certificate."""
-        stream = self._stream()
-        tls = None if stream is None else stream.get_extra_info("ssl_object")
-        if tls is None:
-            return False
-        if not tls.context.check_hostname:
-            return True
-        names = tls.getpeercert().get("subjectAltName", ())
-        return any(kind == "DNS" and value.lower() == name for kind, value in names)
+        return self._accepts_any_name or name in self._names
 
 
 _connections_of: weakref.WeakKeyDictionary[object, set[_Connection]] = weakref.WeakKeyDictionary()
