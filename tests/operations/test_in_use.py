@@ -81,17 +81,22 @@ async def test_memory_does_not_grow_with_the_number_of_names(
     """A request allocates less than a list of all uses would take."""
     monkeypatch.setattr(recent_locks, "KEYS_PER_TURN", 100)
     session, names = await member.session(), 5000
+
+    async def peak_bytes(listed: int) -> int:
+        peaks = []
+        for _ in range(5):  # The member's background work adds to some of them.
+            tracemalloc.start()
+            try:
+                assert len(await recent(member)) == listed
+                peaks.append(tracemalloc.get_traced_memory()[1])
+            finally:
+                tracemalloc.stop()
+        return min(peaks)
+
+    without_names = await peak_bytes(0)  # On a shared log, every read needs a socket's buffer.
     for first in range(0, names, 100):
         await asyncio.gather(*(use(member, session, f"{n}") for n in range(first, first + 100)))
-    peaks = []
-    for _ in range(5):  # The member's background work adds to some of them.
-        tracemalloc.start()
-        try:
-            assert len(await recent(member)) == recent_locks.LOCKS_MAX
-            peaks.append(tracemalloc.get_traced_memory()[1])
-        finally:
-            tracemalloc.stop()
-    assert min(peaks) < 40 * names
+    assert await peak_bytes(recent_locks.LOCKS_MAX) - without_names < 40 * names
 
 
 async def test_instances_are_found_by_address(member: Monitored) -> None:
