@@ -3,30 +3,34 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.services import Instance
 
+ANSWER_SECONDS = 0.02
+
+PausedProbes = dict[tuple[str, int], list[float]]
+"""When probes timed out because their member was paused, by instance name and port."""
+
 
 class Ports:
-    """Answers probes, always well within their timeout.
-
-    Attributes:
-        unanswered: How many probes ended without an answer, by instance name and port. That
-            happens if the member that sends them is paused for longer than the timeout. The key
-            has no version, because a new registration at the same port keeps the last result.
-    """
+    """Answers probes, always well within their timeout."""
 
     def __init__(self) -> None:
-        self.unanswered: Counter[tuple[str, int]] = Counter()
+        self.paused_probes: PausedProbes = {}
 
     async def ask(self, instance: Instance, options: object) -> str:
         """Find out whether an instance works."""
-        self.unanswered[instance.instance, instance.port] += 1
-        await asyncio.sleep(0.02)
-        self.unanswered[instance.instance, instance.port] -= 1
+        now = asyncio.get_running_loop().time
+        began = now()
+        try:
+            await asyncio.sleep(ANSWER_SECONDS)
+        except asyncio.CancelledError:
+            # In virtual time, only a pause keeps a sleep from ending when it is due.
+            if now() > began + 2 * ANSWER_SECONDS:
+                self.paused_probes.setdefault((instance.instance, instance.port), []).append(now())
+            raise
         return trouble_at(instance.port)
 
 

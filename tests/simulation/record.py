@@ -32,6 +32,7 @@ from coordinator_sdk.protocol.topics import TopicPublishResult
 from tests.simulation.checkers.consensus import Consensus
 from tests.simulation.checkers.latches import LatchWait
 from tests.simulation.clock import NoEnd
+from tests.simulation.ports import PausedProbes
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -83,7 +84,7 @@ class Record:
         latch_waits: Who has waited for latches.
         acknowledged: Messages that members of consumer groups have acknowledged, or tried to.
         forgotten_runs: The name and token of each job run that a client has asked to forget.
-        unanswered_probes: See `Ports.unanswered`.
+        paused_probes: When probes timed out because their member was paused.
         violations: Broken promises found while it ran.
         altered: Members whose state has been altered, and is not the right one again.
         consensus: What the members' logs and leaders have been.
@@ -102,7 +103,7 @@ class Record:
     latch_waits: list[LatchWait] = field(default_factory=list)
     acknowledged: set[tuple[str, str, int]] = field(default_factory=set)
     forgotten_runs: set[tuple[str, int]] = field(default_factory=set)
-    unanswered_probes: Counter[tuple[str, int]] = field(default_factory=Counter)
+    paused_probes: PausedProbes = field(default_factory=dict)
     violations: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     altered: dict[int, None] = field(default_factory=dict)

@@ -133,7 +133,7 @@ class Run:
         self.record = Record(
             now=self.loop.time,
             note=self.cluster.note,
-            unanswered_probes=self.cluster.ports.unanswered,
+            paused_probes=self.cluster.ports.paused_probes,
             violations=self.cluster.complaints,
             counts=self.counts,
         )

@@ -21,32 +21,41 @@ MANUAL_REASON = "said so"
 def check_probes(record: Record) -> list[str]:
     """Follow every instance through the history."""
     found: list[str] = []
-    instances: dict[bytes, Instance] = {}
+    instances: dict[bytes, tuple[Instance, float]] = {}
     for revision in record.revisions:
         for space, event in revision.events:
             key = event.kv.key
             if space != SYSTEM or systemkey.unpack(key)[1:4] != ("services", "instance", "probed"):
                 continue
-            before = instances.pop(key, None)
+            before, since = instances.pop(key, (None, revision.at))
             if event.kv.version:
-                now = instances[key] = instance_view(event.kv)
-                was_unanswered = record.unanswered_probes[now.instance, now.port]
-                if was_unanswered and any(map(_timed_out, (before, now))):
-                    continue  # The member was paused, which says nothing about the port.
-                if complaint := _complaint(before, now):
+                now = instance_view(event.kv)
+                instances[key] = now, revision.at
+                # A result applies only to the record that was current when its probe ended.
+                ends = record.paused_probes.get((now.instance, now.port), [])
+                was_paused = any(since <= end <= revision.at for end in ends)
+                trouble = _excused_timeout(before, now, was_paused) or trouble_at(now.port)
+                if complaint := _complaint(before, now, trouble):
                     found.append(f"revision {revision.number}: {now.instance} {complaint}")
     return found
 
 
-def _timed_out(instance: Instance | None) -> bool:
-    if instance is None:
-        return False
+def _excused_timeout(before: Instance | None, now: Instance, was_paused: bool) -> str:
+    """Return the instance's timeout, if a pause has just caused it or it was recorded before.
+
+    A new registration at the same port keeps the last result.
+    """
+    if before is None or before.port != now.port:
+        return ""
+    return _timeout(now) if was_paused or _timeout(before) else ""
+
+
+def _timeout(instance: Instance) -> str:
     reason = instance.sources.probe_reason if instance.sources else instance.status_reason
-    return reason.startswith("no answer within")
+    return reason if reason.startswith("no answer within") else ""
 
 
-def _complaint(before: Instance | None, now: Instance) -> str:
-    trouble = trouble_at(now.port)
+def _complaint(before: Instance | None, now: Instance, trouble: str) -> str:
     if now.status_reason not in ("", MANUAL_REASON, trouble):
         return f"at port {now.port} is {now.status}, as {now.status_reason}"
     if (sources := now.sources) is not None:
