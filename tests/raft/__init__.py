@@ -1,1 +1,1 @@
-"""Tests of the consensus core: transcripts, tables, properties and the claims of the Raft paper."""
+"""Tests of the Raft core: its rules, known pitfalls, and searches for unsafe schedules."""
