@@ -31,8 +31,6 @@ from tests.promises.figures import CLOCKS_DIFFER, SHORTEST_TTL
 from tests.promises.members import AnyMembers, simulated
 from tests.support import processes as chaos
 
-pytestmark = pytest.mark.medium
-
 NAME = ("default", "job")
 TTL_MS = 4000
 STOPPED_TTL = 8.0
@@ -289,10 +287,9 @@ def test_a_short_outage_costs_no_lock(ttl: float, phase: float, chance: random.R
     assert lock.deadline - at >= margin(ttl) / 4
 
 
-@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("leads", [False, True])
+@pytest.mark.parametrize("leads", [pytest.param(False, marks=pytest.mark.slow), True])
 @pytest.mark.guarantee("short-outages")
 @pytest.mark.production
 async def test_a_member_that_stops_answering_costs_no_lock(tmp_path: Path, leads: bool):

@@ -24,7 +24,6 @@ from tests.support.virtual import VirtualCluster, play
 from tests.support.waiting import until
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.guarantee("majority-availability")
 def test_a_minority_may_fail(size: int):

@@ -12,13 +12,16 @@ from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.testing import ClusterProcess
+from tests.node.running import value
 from tests.releases.released import FORMATS, Release, some_releases_nightly, today, unpack
 from tests.releases.stored import check, contents, fill, open_backup, open_directory
 from tests.releases.upgrade import upgrade_under_load
 from tests.replica.cores import core_of
+from tests.simulation.releases import NEW, two_releases
 from tests.support.formats import publish
 from tests.support.processes import START_SECONDS
 from tests.support.stepped import MEMBER, SteppedMember
+from tests.support.virtual import VirtualCluster, play
 
 
 @pytest.mark.guarantee("rolling-upgrades")
@@ -41,6 +44,32 @@ def test_new_commands_wait_for_the_last_upgrade():
     member.execute(Put(b"k", b"v"))
     publish(member, 8, FORMAT)
     assert formats.refusal(machine, later) is None
+
+
+@pytest.mark.guarantee("rolling-upgrades")
+def test_three_members_keep_their_writes_through_an_upgrade():
+    """Members that imitate the first release serve beside upgraded ones, and refuse a newer command
+    until the last of them is upgraded."""
+
+    async def scene(members: VirtualCluster) -> None:
+        newer = NEW("default", "api", "one")
+        for host in members.hosts:
+            await members.leader().execute(Put(host.name.encode(), b"kept"))
+            with pytest.raises(UpgradeNeeded):
+                await members.leader().execute(newer)
+            await host.stop()
+            host.reads_format = FORMAT
+            host.boot()
+            await members.until(lambda: all(each.is_serving for each in members.hosts))
+        nodes = [members.node(number) for number in range(3)]
+        await members.until(lambda: all(node.machine.format == FORMAT for node in nodes))
+        await members.leader().execute(newer)
+        await members.until(lambda: len({node.machine.chain for node in nodes}) == 1)
+        for node in nodes:
+            assert [value(node, host.name.encode()) for host in members.hosts] == [b"kept"] * 3
+
+    with two_releases():
+        play(scene, format=OLDEST)
 
 
 @pytest.fixture(scope="module", params=sorted(FORMATS), ids="format{}".format)

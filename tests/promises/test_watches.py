@@ -19,8 +19,6 @@ from tests.promises.members import AnyMembers, serving, url_of
 from tests.support.cluster import NAMES, together
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.medium
-
 QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 CHANGES = 120
 
@@ -34,6 +32,7 @@ def break_off(client: Client, rng: random.Random) -> None:
 
 @pytest.mark.guarantee("complete-watches")
 @pytest.mark.production
+@pytest.mark.medium
 async def test_a_watch_sees_every_change_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a watch reports each change once, in order, and
     those of one transaction in one revision; if its history is compacted, it gets an error."""
@@ -110,6 +109,7 @@ async def test_a_subscription_sees_every_message_once(size: int, tmp_path: Path)
 
 
 @pytest.mark.guarantee("message-retention")
+@pytest.mark.medium
 def test_messages_are_kept_for_their_maximum_age(member: AnyMembers):
     """Whatever wall clocks say, a message is removed no earlier than the maximum age of its topic,
     and no later than an eighth of that, or a second, afterwards."""
@@ -144,6 +144,7 @@ def test_messages_are_kept_for_their_maximum_age(member: AnyMembers):
 
 @pytest.mark.guarantee("stream-failover")
 @pytest.mark.production
+@pytest.mark.medium
 async def test_streams_outlive_the_loss_of_the_leader(tmp_path: Path):
     """Without a leader, watches and subscriptions stay open and report that they are stalled; then
     they continue, and have missed nothing."""

@@ -92,7 +92,6 @@ async def fill(store: StateStore, megabytes: int) -> None:
         await store.write(batch(number, row(number, key=b"%d" % number, size=1 << 20)))
 
 
-@pytest.mark.medium
 async def test_a_large_backup_is_synced_in_portions(
     store: StateStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -152,14 +151,12 @@ async def test_a_cancelled_backup_stops_copying(
     assert (await save_backup(store, tmp_path / "backup.db")).size_bytes > 12 << 20
 
 
-@pytest.mark.medium
 async def test_backup_is_complete_and_private(backup: Path, tmp_path: Path):
     """A backup appears under its name only when complete, and only its owner may read it."""
     assert stat.S_IMODE(os.stat(backup).st_mode) == 0o600
     assert sorted(os.listdir(tmp_path)) == ["backup.db", "state.db", "state.db-shm", "state.db-wal"]
 
 
-@pytest.mark.medium
 async def test_sqlite_reads_a_backup(backup: Path, tmp_path: Path):
     """A backup is a sound database for any SQLite tool, which leaves nothing beside it."""
     before = read(backup)
@@ -200,7 +197,6 @@ def write(path: Path, content: bytes) -> None:
     path.write_bytes(content)
 
 
-@pytest.mark.medium
 async def test_truncated_or_extended_backup_is_refused(backup: Path, tmp_path: Path):
     """A backup that lost or gained bytes, or a file that is no backup at all, is refused."""
     content = read(backup)
@@ -217,7 +213,6 @@ async def test_truncated_or_extended_backup_is_refused(backup: Path, tmp_path: P
         verify_backup(tmp_path / "nowhere")
 
 
-@pytest.mark.medium
 async def test_metadata_is_added_to_the_backup(store: StateStore, tmp_path: Path):
     """A backup may hold more metadata than its database, such as the cluster it belongs to."""
     status = await save_backup(store, tmp_path / "b.db", facts={"cluster_id": 99})
@@ -239,7 +234,6 @@ async def test_snapshot_of_etcd_is_refused(tmp_path: Path):
         restore_backup(path, tmp_path / "new.db")
 
 
-@pytest.mark.medium
 async def test_newer_backup_is_refused(backup: Path):
     """A backup of a newer release is refused as such."""
     content = read(backup)[:-TRAILER_BYTES]
@@ -252,7 +246,6 @@ async def test_newer_backup_is_refused(backup: Path):
         verify_backup(backup)
 
 
-@pytest.mark.medium
 async def test_restored_database_equals_the_original(
     store: StateStore, backup: Path, tmp_path: Path
 ):
@@ -270,7 +263,6 @@ async def test_restored_database_equals_the_original(
     await other.close()
 
 
-@pytest.mark.medium
 async def test_restore_never_overwrites(backup: Path, tmp_path: Path):
     """A restore neither replaces a database nor uses an altered backup."""
     with pytest.raises(StorageFailed, match="exists"):
@@ -282,7 +274,6 @@ async def test_restore_never_overwrites(backup: Path, tmp_path: Path):
     assert "other.db" not in os.listdir(tmp_path)
 
 
-@pytest.mark.medium
 async def test_failed_backup_leaves_the_old_one(store: StateStore, backup: Path, tmp_path: Path):
     """A backup that cannot be completed leaves neither a part nor a damaged older one."""
     before = read(backup)

@@ -55,7 +55,6 @@ def test_directories_have_distinct_ids(tmp_path: Path):
     assert made(tmp_path / "a").directory_id != made(tmp_path / "b").directory_id
 
 
-@pytest.mark.medium
 def test_second_process_is_refused(tmp_path: Path):
     """A second process on the directory is refused, and the error names the holder."""
     directory = DataDirectory.open(tmp_path / "data")
@@ -146,7 +145,6 @@ def test_lost_log_or_identity_is_damage(tmp_path: Path):
         DataDirectory.open(tmp_path / "data")
 
 
-@pytest.mark.medium
 def test_identity_is_written_atomically(tmp_path: Path):
     """Whichever operation fails while an identity is written, the old or the new one is there."""
 

@@ -63,7 +63,6 @@ def test_suffix_is_replaced(bench: LogBench):
     assert bench.reopen().entries == entries(1, 5) + entries(6, 6, term=2) + entries(7, 9, term=3)
 
 
-@pytest.mark.medium
 def test_segments_rotate(bench: LogBench):
     """A log grows over many segments, and a batch larger than a segment gets one of its own."""
     for index in range(1, 41):
@@ -102,7 +101,6 @@ def test_cut_is_limited_to_durable_entries(bench: LogBench):
     assert bench.reopen().last_index == 20
 
 
-@pytest.mark.medium
 def test_overwritten_segments_can_be_cut(bench: LogBench):
     """A segment whose entries were all replaced or cut does not hold the log back."""
     for index in range(1, 20):

@@ -127,7 +127,6 @@ def live(files: FailingFiles, story: Story) -> None:
         assert len(story.outcomes) == len(story.batches)
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("is_persistent", [False, True], ids=["once", "from then on"])
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC], ids=["EIO", "ENOSPC"])
 @pytest.mark.parametrize("keep_bytes", [0, 700, 1 << 30], ids=["lost", "torn", "kept"])
@@ -159,7 +158,6 @@ def goes_on(log: MemoryLog, contents: LogContents) -> None:
     log.close()
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("keep_bytes", [0, 700], ids=["lost", "torn"])
 def test_power_cuts_during_recovery_lose_nothing(keep_bytes: int):
     """A power cut at any operation of a start, after one in the middle of a write, is harmless."""

@@ -52,7 +52,6 @@ def test_revisions_are_those_of_the_scripts(tmp_path: Path):
     assert scripts.get_heads() == [SCHEMA_HEAD]
 
 
-@pytest.mark.medium
 def test_direct_creation_and_migrations_give_the_same_schema(tmp_path: Path):
     """A database created directly equals one created by running all migrations."""
     migrate.upgrade(tmp_path / "new.db")
@@ -61,7 +60,6 @@ def test_direct_creation_and_migrations_give_the_same_schema(tmp_path: Path):
     assert migrate.schema_revision(tmp_path / "new.db") == SCHEMA_HEAD
 
 
-@pytest.mark.medium
 def test_migrations_produce_the_declared_tables(tmp_path: Path):
     """Nothing differs between the tables that the program declares and a migrated database."""
     path = migrated(tmp_path / "state.db")
@@ -194,7 +192,6 @@ def test_old_database_is_migrated(tmp_path: Path, scripts: Path):
         assert connection.execute("SELECT * FROM users").fetchall() == [("root", b"\x01")]
 
 
-@pytest.mark.medium
 def test_failing_migration_changes_nothing(tmp_path: Path, scripts: Path):
     """A migration that fails in the middle leaves the schema it found."""
     path = tmp_path / "state.db"
@@ -211,7 +208,6 @@ def test_failing_migration_changes_nothing(tmp_path: Path, scripts: Path):
     assert migrate.schema_revision(path) == SCHEMA_HEAD
 
 
-@pytest.mark.medium
 async def test_migration_runs_beside_a_running_loop(tmp_path: Path, scripts: Path):
     """A migration can run in a thread while an event loop runs."""
     path = tmp_path / "state.db"

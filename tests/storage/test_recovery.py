@@ -52,7 +52,6 @@ def assert_goes_on(files: MemoryFiles, contents: LogContents) -> None:
     assert again.torn_bytes == 0
 
 
-@pytest.mark.medium
 def test_torn_last_batch_is_cut_at_every_byte():
     """A last record of which only the first n bytes were written is cut, for every n."""
     files = log_of(batch(1, 2), batch(3, 3))

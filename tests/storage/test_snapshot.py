@@ -195,7 +195,6 @@ async def test_large_values_travel_in_bounded_chunks(tmp_path: Path):
     await store.close()
 
 
-@pytest.mark.medium
 async def test_recorded_installation_replaces_the_database(state_path: Path):
     """Once the log records the installation, the received database replaces the old one."""
     assert not finish_install(state_path, None)
@@ -210,7 +209,6 @@ async def test_recorded_installation_replaces_the_database(state_path: Path):
     assert await index_of(state_path) == 9
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("noted", [None, 5])
 async def test_unrecorded_installation_is_removed(state_path: Path, noted: int | None):
     """A received database that the log does not know is removed; the old one stays."""
@@ -220,7 +218,6 @@ async def test_unrecorded_installation_is_removed(state_path: Path, noted: int |
     assert await index_of(state_path) == 1
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("length", [0, 100, 5000])
 async def test_half_received_database_is_removed(state_path: Path, length: int):
     """What a crash leaves of a snapshot being received never becomes the database."""
@@ -291,7 +288,6 @@ async def test_abandoned_stream_releases_the_database(tmp_path: Path):
     await store.close()
 
 
-@pytest.mark.medium
 async def test_aborted_installation_leaves_nothing(tmp_path: Path):
     """Aborting at any time removes what was written."""
     chunks = await chunks_of(9)

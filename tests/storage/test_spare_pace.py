@@ -72,7 +72,6 @@ def test_a_new_log_gets_its_reserve_at_once(paced: PacedLog):
     assert paced.pauses == 0
 
 
-@pytest.mark.medium
 def test_commits_continue_between_the_pieces(paced: PacedLog):
     """Beside a nearly empty segment there is a pause after each piece, which delays no commit."""
     paced.begin_second_segment()
@@ -81,7 +80,6 @@ def test_commits_continue_between_the_pieces(paced: PacedLog):
     assert paced.pauses == PIECES - 1
 
 
-@pytest.mark.medium
 def test_the_spare_is_ready_before_half_of_the_reserve_is_used(paced: PacedLog):
     """Once half of the current segment is used, the rest of the spare is written without pauses."""
     paced.begin_second_segment()
@@ -90,7 +88,6 @@ def test_the_spare_is_ready_before_half_of_the_reserve_is_used(paced: PacedLog):
     assert paced.pauses == 1
 
 
-@pytest.mark.medium
 def test_a_commit_that_needs_the_spare_ends_the_pauses(paced: PacedLog):
     """A record that does not fit into a nearly empty segment waits for no further pause."""
     paced.begin_second_segment()
@@ -118,7 +115,6 @@ def test_dropped_segments_do_not_wait_for_the_spare(
     assert has_dropped == [False] * (PIECES - 2)
 
 
-@pytest.mark.medium
 def test_closing_ends_the_pauses(paced: PacedLog):
     """A log that is closed finishes its spare without further pauses."""
     paced.begin_second_segment()

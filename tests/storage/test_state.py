@@ -39,7 +39,6 @@ async def assert_consistent(store: StateStore) -> int:
     return index
 
 
-@pytest.mark.medium
 async def test_power_cut_leaves_whole_batches(tmp_path: Path):
     """After a power cut at any point, the files hold exactly the batches up to some index."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -217,7 +216,6 @@ async def open_and_check(path: Path) -> None:
         await store.close()
 
 
-@pytest.mark.medium
 async def test_flipped_bits_are_noticed(tmp_path: Path):
     """A damaged page is an error when it is read or checked, never silently other content."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -231,7 +229,6 @@ async def test_flipped_bits_are_noticed(tmp_path: Path):
         await open_and_check(tmp_path / "state.db")
 
 
-@pytest.mark.medium
 async def test_readers_do_not_wait_for_the_writer(tmp_path: Path):
     """Values are read while a write transaction is open, and as they were before it."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -249,7 +246,6 @@ def young_clauses() -> int:
     return sum(issubclass(type(one), ClauseElement) for one in gc.get_objects(0))
 
 
-@pytest.mark.medium
 async def test_statements_are_freed_without_the_garbage_collector(tmp_path: Path):
     """Writes and reads leave no statements behind, as a member rarely collects cycles."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -268,7 +264,6 @@ async def test_statements_are_freed_without_the_garbage_collector(tmp_path: Path
     assert counts[-1] <= counts[-2]
 
 
-@pytest.mark.medium
 async def test_commits_are_synced(tmp_path: Path):
     """The database runs in WAL mode and syncs every commit."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -281,7 +276,6 @@ def names(folder: Path) -> list[Path]:
     return list(folder.iterdir())
 
 
-@pytest.mark.medium
 async def test_files_are_private(tmp_path: Path):
     """Only the owner can read the database and the files beside it."""
     store = await StateStore.open(tmp_path / "state.db")
@@ -291,7 +285,6 @@ async def test_files_are_private(tmp_path: Path):
     await store.close()
 
 
-@pytest.mark.medium
 async def test_closing_leaves_one_file(tmp_path: Path):
     """After a clean stop the database is one file."""
     store = await StateStore.open(tmp_path / "state.db")

@@ -221,7 +221,6 @@ async def receive(installer: SnapshotInstaller, chunks: list[bytes]) -> None:
     await installer.finish()
 
 
-@pytest.mark.medium
 async def test_snapshot_makes_an_equal_database(bench: Bench):
     """A snapshot, sent in chunks and installed, holds every row of the original."""
     chunks = await snapshot_of(9, 500, chain=b"\x07")
@@ -243,7 +242,6 @@ async def test_snapshot_makes_an_equal_database(bench: Bench):
     assert bench.store.durable_index == 9
 
 
-@pytest.mark.medium
 async def test_received_snapshot_is_readable_before_installation(bench: Bench):
     """A received snapshot can be read before it is installed, and changes nothing by then."""
     await bench.store.write(batch(3, row(2), revision=2))
@@ -260,7 +258,6 @@ async def test_received_snapshot_is_readable_before_installation(bench: Bench):
     assert bench.store.durable_index == 9
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("noted", [None, 5, 10])
 async def test_unrecorded_snapshot_is_removed(bench: Bench, noted: int | None):
     """A received snapshot that the log does not know is removed; the database stays."""
@@ -271,7 +268,6 @@ async def test_unrecorded_snapshot_is_removed(bench: Bench, noted: int | None):
     assert not await bench.install(9)
 
 
-@pytest.mark.medium
 async def test_abandoned_installation_leaves_the_database_unchanged(bench: Bench):
     """An installation that is given up, at any time, leaves the database as it was."""
     await bench.store.write(batch(3, row(2)))
@@ -304,7 +300,6 @@ async def test_altered_stream_is_refused(bench: Bench):
     assert not await bench.install(9)
 
 
-@pytest.mark.medium
 async def test_snapshot_does_not_see_later_writes(bench: Bench):
     """A snapshot stays at the state of its first chunk while writes continue."""
     await bench.store.write(batch(1, *(row(n) for n in range(2, 50)), revision=49))

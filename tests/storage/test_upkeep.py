@@ -68,7 +68,6 @@ async def test_all_unused_space_is_released_on_demand(tmp_path: Path):
     await store.close()
 
 
-@pytest.mark.medium
 async def test_the_write_ahead_file_shrinks_after_a_pinned_reader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -85,7 +84,6 @@ async def test_the_write_ahead_file_shrinks_after_a_pinned_reader(
     await store.close()
 
 
-@pytest.mark.medium
 async def test_a_database_without_auto_vacuum_is_made_shrinkable(tmp_path: Path):
     """A database that could not shrink keeps its contents when it is converted, and then
     shrinks."""

@@ -100,7 +100,6 @@ def test_one_notification_per_sync(tmp_path: Path):
     assert order == list(range(1, 101))
 
 
-@pytest.mark.medium
 def test_the_duration_of_each_sync_is_reported(tmp_path):
     """The thread that syncs, writer or caller, reports the duration once per group."""
     calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
@@ -256,7 +255,6 @@ while True:
 """
 
 
-@pytest.mark.medium
 def test_killed_writer_keeps_what_it_acknowledged(tmp_path: Path):
     """A process killed while writing finds every acknowledged entry again, three times over."""
     acknowledged = 0
@@ -291,7 +289,6 @@ def read(path: Path) -> LogContents:
     return contents
 
 
-@pytest.mark.medium
 @pytest.mark.skipif(
     sys.platform != "linux" or os.geteuid() != 0, reason="needs the right to mount a small disk"
 )
@@ -459,7 +456,6 @@ def test_closed_event_loop_stops_the_log(tmp_path: Path):
     assert "Event loop is closed" in str(log.error)
 
 
-@pytest.mark.medium
 def test_a_backlog_of_several_syncs_needs_no_further_write(tmp_path: Path):
     """What has queued up during a stall is written in full, even if only the close follows it."""
     bench = DiskLogBench(tmp_path / "log")

@@ -56,27 +56,28 @@ class VirtualCluster:
         """Wait until something holds."""
         await until(holds, interval=STEP_SECONDS, deadline=LIMIT_SECONDS)
 
-    async def start(self) -> None:
-        """Start all members, and wait until they serve at the current format."""
+    async def start(self, format: int = FORMAT) -> None:
+        """Start all members, and wait until they serve at a format."""
         for host in self.hosts:
+            host.reads_format = format
             host.boot()
         await self.until(lambda: all(host.is_serving for host in self.hosts))
         nodes = [self.node(number) for number in range(len(self.hosts))]
-        await self.until(lambda: all(node.machine.format == FORMAT for node in nodes))
+        await self.until(lambda: all(node.machine.format == format for node in nodes))
 
 
 Scene = Callable[[VirtualCluster], Coroutine[Any, Any, None]]
 
 
-def play(scene: Scene, size: int = 3) -> None:
-    """Start some members, and run a scene with them."""
+def play(scene: Scene, size: int = 3, format: int = FORMAT) -> None:
+    """Start some members, and run a scene with them; an older format needs `two_releases`."""
     loop = VirtualLoop()
     asyncio.set_event_loop(loop)
     cluster = Cluster(loop, random.Random(7), size)
     members = VirtualCluster(cluster)
 
     async def whole() -> None:
-        await members.start()
+        await members.start(format)
         await scene(members)
 
     try:
