@@ -149,7 +149,7 @@ compat-clients: ## Install third-party etcd clients, for `make compat`
 	@sh tools/compat_clients.sh .data/compat-clients
 
 .PHONY: pythons
-pythons: ## Install each supported Python version, for the slow tests and `make bench NAME=pythons`
+pythons: ## Install each supported Python version, for the slow tests
 	@sh tools/pythons.sh .data/pythons
 
 .PHONY: compat-applications
@@ -161,8 +161,8 @@ compat-upstream: $(DEV_STAMP) ## Run the test suite from a checkout of aetcd or 
 	@$(BIN)/python -m tests.compat.upstream $(DIR) $(ARGS)
 
 .PHONY: ci
-ci: ## Run the CI checks
-	@exec .ci/run
+ci: ## Run the CI checks: STEPS="check quick", by default all
+	@exec .ci/run $(STEPS)
 
 .PHONY: test-nightly
 test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator drills", by default all

@@ -39,5 +39,8 @@ tested() {
 
 summarize() {
     heading "summary"
-    .venv/bin/python -m tools.ci_report "$reports"
+    # Steps that do not call `tested` leave no report.
+    if compgen -G "$reports/*.not-run" >/dev/null; then
+        .venv/bin/python -m tools.ci_report "$reports"
+    fi
 }

@@ -13,20 +13,22 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        arguments:
-          - ci
-          - test-nightly PARTS=simulator
-          - test-nightly PARTS=mutations
-          - test-nightly PARTS=fuzzing
-          - test-nightly PARTS=postgres
-          - test-nightly PARTS=etcd
-          - test-nightly PARTS=programs
-          - test-nightly PARTS=agent
-          - test-nightly PARTS=leaks
-          - test-nightly PARTS=variants
-          - test-nightly PARTS=kubernetes
-          - test-nightly PARTS=kubernetes-login
-          - test-nightly PARTS=coverage
+        part:
+          - simulator
+          - seeds
+          - schedules
+          - raft
+          - mutations
+          - fuzzing
+          - postgres
+          - etcd
+          - programs
+          - agent
+          - leaks
+          - variants
+          - kubernetes
+          - kubernetes-login
+          - coverage
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
@@ -37,20 +39,22 @@ jobs:
         with:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v2 # It installs etcd, PostgreSQL and other programs.
-      - run: make ${{ matrix.arguments }}
+      - run: .ci/nightly ${{ matrix.part }}
 
   # These parts start containers or create mount namespaces.
   as-root:
     strategy:
       fail-fast: false
       matrix:
-        arguments:
-          - test-nightly PARTS=drills
-          - test-nightly PARTS=rehearsal
-          - test-nightly PARTS=recipes
-          - test-nightly PARTS=image
-          - test-nightly PARTS=install
-          - test-nightly PARTS=platforms
+        part:
+          - drills
+          - fleet
+          - availability
+          - rehearsal
+          - recipes
+          - image
+          - install
+          - platforms
     runs-on: ubuntu-latest
     timeout-minutes: 150
     steps:
@@ -63,4 +67,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       # Otherwise Git refuses to let root use the runner's checkout.
       - run: sudo git config --global --add safe.directory "$PWD"
-      - run: sudo env "PATH=$PATH" make ${{ matrix.arguments }}
+      - run: sudo env "PATH=$PATH" .ci/nightly ${{ matrix.part }}

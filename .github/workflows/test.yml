@@ -13,12 +13,25 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  quick:
+  linux:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest, macos-latest]
-    runs-on: ${{ matrix.os }}
+        step: [check, quick, slow, production, postgres]
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The compatibility tests run released commits.
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v2 # It installs etcd, PostgreSQL and other programs.
+      - run: .ci/run ${{ matrix.step }}
+
+  macos:
+    runs-on: macos-latest
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v4

@@ -4,6 +4,7 @@ import pytest
 
 from coordinator_sdk.sync import Client
 from tests.sdk.runtimes.servers import gunicorn, post, status_of
+from tests.support.marks import VARIANT
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -31,8 +32,8 @@ def test_a_patched_program(start, client, capfd, library, when):
     [
         ("django", []),
         ("flask", ["--preload"]),
-        pytest.param("django", ["--preload"], marks=pytest.mark.nightly),
-        pytest.param("flask", [], marks=pytest.mark.nightly),
+        pytest.param("django", ["--preload"], marks=VARIANT),
+        pytest.param("flask", [], marks=VARIANT),
     ],
 )
 def test_the_gevent_worker_of_gunicorn(start, repository, tmp_path, framework, options):
@@ -52,7 +53,7 @@ def test_the_gevent_worker_of_gunicorn(start, repository, tmp_path, framework, o
     assert master.wait() == 0
 
 
-@pytest.mark.parametrize("pool", ["gevent", pytest.param("eventlet", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize("pool", ["gevent", pytest.param("eventlet", marks=VARIANT)])
 def test_the_pools_of_celery(start, client, pool):
     """Two tasks of one worker wait at once, and then both can use Django."""
     with client.topics.subscribe("queried") as messages:
