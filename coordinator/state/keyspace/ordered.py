@@ -2,6 +2,9 @@
 
 Pure. The keys are stored in sorted lists of a few hundred each. Changing one key moves few others.
 A bulk change splices whole lists, and compares hardly any keys.
+
+The list of sorted lists, with a binary search among the lists, is the algorithm of Grant Jenks's
+Sorted Containers: https://grantjenks.com/docs/sortedcontainers/implementation.html
 """
 
 from __future__ import annotations
