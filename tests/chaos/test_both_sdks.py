@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import signal
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 import pytest_asyncio
@@ -17,6 +14,7 @@ from coordinator_sdk.testing import ClusterProcess
 from tests.support import production
 from tests.support.processes import leader_of, running, start
 from tests.support.sdk_workers import LANGUAGES, worker
+from tests.support.tcp_proxy import Proxy
 from tests.support.waiting import poll
 
 pytestmark = [
@@ -41,42 +39,6 @@ async def client(cluster: ClusterProcess) -> AsyncIterator[Client]:
     """A client that no fault is aimed at."""
     async with Client(*cluster.urls, connect_timeout=60) as made:
         yield made
-
-
-class Relay:
-    """Carries connections to a member, and can lose the answers or break the connections."""
-
-    def __init__(self, member_url: str) -> None:
-        self.url = ""
-        self.loses_answers = False
-        self._port = urlsplit(member_url).port
-        self._clients: list[asyncio.StreamWriter] = []
-
-    def cut(self) -> None:
-        """Break the open connections; new ones work."""
-        assert any(not client.is_closing() for client in self._clients)
-        for client in self._clients:
-            client.transport.abort()
-        self.loses_answers = False
-
-    @asynccontextmanager
-    async def serving(self) -> AsyncIterator[Relay]:
-        """Accept connections at `url`."""
-        with closing(await asyncio.start_server(self._carry, "127.0.0.1", 0)) as server:
-            self.url = production.url(server.sockets[0].getsockname()[1])
-            yield self
-
-    async def _carry(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
-        self._clients.append(client)
-        answers, member = await asyncio.open_connection("127.0.0.1", self._port)
-
-        async def pump(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-            with suppress(OSError), closing(target):
-                while data := await source.read(65_536):
-                    if not (target.is_closing() or (target is client and self.loses_answers)):
-                        target.write(data)
-
-        await asyncio.gather(pump(requests, member), pump(answers, client))
 
 
 async def test_leader_killed(
@@ -107,13 +69,15 @@ async def test_connection_cut_in_mid_write(
     """A write whose answer is lost succeeds with the revision of its only application."""
     key = f"cut/{language}"
     async with (
-        Relay(cluster.urls[0]).serving() as relay,
-        worker(language, tmp_path, [relay.url]) as subject,
+        Proxy(cluster.urls[0]) as proxy,
+        worker(language, tmp_path, [production.url(proxy.port)]) as subject,
     ):
-        relay.loses_answers = True
+        proxy.loses_answers = True
         subject.send("put", key, "once")
         applied = await poll(lambda: client.kv.get(key), interval=0.01)
-        relay.cut()
+        assert proxy.has_connections
+        proxy.cut()
+        proxy.loses_answers = False
         assert await subject.next("put") == ["done", applied.mod_revision]
         assert await client.kv.get(key) == applied
 
@@ -141,8 +105,8 @@ async def test_history_compacted_under_a_watch(
     """A watch that is up to date continues; one that has missed events fails, and skips none."""
     key = f"compacted/{language}"
     async with (
-        Relay(cluster.urls[0]).serving() as relay,
-        worker(language, tmp_path, [relay.url]) as subject,
+        Proxy(cluster.urls[0]) as proxy,
+        worker(language, tmp_path, [production.url(proxy.port)]) as subject,
     ):
         revision = (await client.kv.put(key, "first")).revision
         assert await subject.ask("watch", key, revision) == ["event", "first"]
@@ -151,7 +115,8 @@ async def test_history_compacted_under_a_watch(
         assert await subject.next("watch") == ["event", "second"]
 
         subject.process.send_signal(signal.SIGSTOP)
-        relay.cut()
+        assert proxy.has_connections
+        proxy.cut()
         await client.kv.put(key, "missed")
         await client.kv.put(key, "missed too")
         await client.kv.compact((await client.kv.put(key, "last")).revision)

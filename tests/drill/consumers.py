@@ -20,9 +20,10 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import NotFound
 from tests.chaos.load import RETRY, Change, read_history
 from tests.drill.group_worker import ACKNOWLEDGED, BEGUN, CUSTOMER, DONE, GROUPS, PREFIX, TTL
-from tests.drill.processes import Lines, Workers
+from tests.drill.processes import Workers
 from tests.drill.toolbox import trouble_members
 from tests.support.processes import START_SECONDS, cuttable
+from tests.support.tcp_proxy import Proxy
 
 SECONDS = 600.0
 PROCESSES = 4
@@ -118,7 +119,7 @@ async def consumers(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> d
     notes = [scratch / f"worker-{number}.notes" for number in range(PROCESSES)]
     async with AsyncExitStack() as stack:
         # Whom a worker asks for the members learns of a port where nobody listens, so that it has
-        # no way around its lines.
+        # no way around its proxies.
         nowhere = stack.enter_context(socket.socket())
         nowhere.bind(("127.0.0.1", 0))
         options = ("--advertise-client-urls", f"http://127.0.0.1:{nowhere.getsockname()[1]}")
@@ -126,14 +127,16 @@ async def consumers(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> d
         cluster, network = await stack.enter_async_context(running)
         client = Client(*cluster.urls, retry=RETRY, connect_timeout=60)
         await stack.enter_async_context(client)
-        lines = [Lines() for _ in notes]
-        for each in lines:
-            await each.open(cluster.urls)
-            stack.callback(each.close)
+        proxies = [
+            [await stack.enter_async_context(Proxy(url)) for url in cluster.urls] for _ in notes
+        ]
         first = (await client.kv.put(PREFIX + "begin", b"")).revision
-        arguments = [[str(path), *each.urls] for path, each in zip(notes, lines, strict=True)]
+        arguments = [
+            [str(path), *(proxy.url for proxy in own)]
+            for path, own in zip(notes, proxies, strict=True)
+        ]
         processes = stack.enter_context(
-            Workers("tests.drill.group_worker", arguments, scratch / "workers.log", TTL, lines)
+            Workers("tests.drill.group_worker", arguments, scratch / "workers.log", TTL, proxies)
         )
         customers = Customers(client)
         stack.push_async_callback(customers.close)

@@ -10,8 +10,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from tests.compat.etcd import EtcdServer, etcd_cluster, etcd_program
-from tests.net.peers.member import Proxy
 from tests.server.etcd.client import Refused, connected
+from tests.support.tcp_proxy import Proxy
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
@@ -82,8 +82,5 @@ async def troubled_etcd(scratch: Path, seed: int) -> AsyncIterator[TroubledEtcd]
     """Run an etcd of three members behind proxies."""
     async with AsyncExitStack() as stack:
         servers = await stack.enter_async_context(etcd_cluster(etcd_program(REPOSITORY), scratch))
-        proxies = [Proxy(server.url) for server in servers]
-        for proxy in proxies:
-            await proxy.start()
-            stack.push_async_callback(proxy.close)
+        proxies = [await stack.enter_async_context(Proxy(server.url)) for server in servers]
         yield TroubledEtcd(servers, proxies, seed)

@@ -12,9 +12,9 @@ from typing import Any
 from coordinator_sdk import Client, CoordinatorError
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.drill.shared_engine import REPLICAS, replicas
-from tests.engines.postgres.proxy import Proxy
-from tests.engines.postgres.servers import Pair, open_folder, take_no_changes
+from tests.engines.postgres.servers import Pair, open_folder, take_no_changes, url_at_port
 from tests.support.processes import start
+from tests.support.tcp_proxy import Proxy
 from tests.support.waiting import until
 
 OUTAGE_SECONDS = 40.0
@@ -87,7 +87,7 @@ async def _events(deployment: Deployment, pair: Pair, proxy: Proxy, seconds: flo
         await deployment.delete_pod(processes[0])
         await asyncio.gather(deployment.create_pod(processes[0]), asyncio.sleep(seconds))
     await deployment.resume("read-only period")
-    async with proxy.silent():
+    with proxy.silent():
         await asyncio.sleep(seconds)
     await deployment.resume("silent proxy")
     pair.standby.stop(signal.SIGQUIT)
@@ -107,7 +107,12 @@ async def postgres_events(scratch: Path, seconds: float = OUTAGE_SECONDS) -> dic
         try:
             await pair.start()
             async with Proxy(lambda: pair.primary.port) as proxy:
-                options = ("--engine", "postgres", "--postgres-url", proxy.url_for(pair.primary))
+                options = (
+                    "--engine",
+                    "postgres",
+                    "--postgres-url",
+                    url_at_port(pair.primary, proxy.port),
+                )
                 async with replicas(scratch, options) as processes:
                     deployment = Deployment(processes)
                     try:

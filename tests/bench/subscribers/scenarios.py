@@ -10,10 +10,10 @@ from typing import Any
 
 import psutil
 
+from coordinator_sdk.testing import free_port
 from tests.bench.meter import cpu_seconds_of
 from tests.bench.subscribers import clients as subscribers
 from tests.bench.subscribers import holder as lock_holder
-from tests.bench.subscribers.link import Link
 from tests.bench.subscribers.restarts import STANDBY_SECONDS, restart_in_turn
 from tests.bench.subscribers.systems import (
     ALL_TOPICS,
@@ -27,6 +27,7 @@ from tests.bench.subscribers.systems import (
 from tests.bench.subscribers.traffic import WRITES_PER_SECOND, Traffic
 from tests.drill.fleet.commands import ClientProcesses, client_processes, note
 from tests.support.production import certificate
+from tests.support.tcp_proxy import Proxy
 
 WARM_UP_SECONDS = 3.0
 WINDOW_SECONDS = 10.0
@@ -53,21 +54,33 @@ async def relay(start: Start, size: int, time_scale: float) -> Result:
     return await _reconnect(start, size, [topic_of(n) for n in range(size)], time_scale)
 
 
+async def _interrupt(proxy: Proxy, seconds: float) -> tuple[float, float]:
+    """Close a proxy for a while; return when that ended, and when a client connected again."""
+    await proxy.close()
+    await asyncio.sleep(seconds)
+    await proxy.start()
+    ended = time.monotonic()
+    await proxy.wait_for_client()
+    return ended, time.monotonic()
+
+
 async def _reconnect(start: Start, size: int, patterns: list[str], time_scale: float) -> Result:
-    with contextlib.closing(Link()) as link:
-        async with start(Setup(advertised_port=link.port)) as system:
-            await link.open(system.ports[0])
-            await _create_topics(system, size)
-            async with _subscribed(system, [link.port], {BACKEND: patterns}) as (clients, _):
-                traffic = Traffic(system, clients, size)
-                async with traffic.flowing():
-                    await asyncio.sleep(WARM_UP_SECONDS * time_scale)
-                    before = await traffic.measure(WINDOW_SECONDS * time_scale)
-                    note("the link goes down")
-                    restored, reconnected = await link.interrupt(OUTAGE_SECONDS * time_scale)
-                    await asyncio.sleep(LIVE_SECONDS_MAX * time_scale)
-                    await traffic.delivered()
-                    after = await traffic.measure(WINDOW_SECONDS * time_scale)
+    port = free_port()
+    async with (
+        start(Setup(advertised_port=port)) as system,
+        Proxy(lambda: system.ports[0], port) as proxy,
+    ):
+        await _create_topics(system, size)
+        async with _subscribed(system, [port], {BACKEND: patterns}) as (clients, _):
+            traffic = Traffic(system, clients, size)
+            async with traffic.flowing():
+                await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+                before = await traffic.measure(WINDOW_SECONDS * time_scale)
+                note("the link goes down")
+                restored, reconnected = await _interrupt(proxy, OUTAGE_SECONDS * time_scale)
+                await asyncio.sleep(LIVE_SECONDS_MAX * time_scale)
+                await traffic.delivered()
+                after = await traffic.measure(WINDOW_SECONDS * time_scale)
     return {
         "before": before,
         "after": after,

@@ -29,8 +29,8 @@ from coordinator_sdk.testing import free_port
 from tests.engines.etcd.logs import log_on
 from tests.engines.etcd.scripted import scripted
 from tests.engines.shared_core.batches import insist, read
-from tests.net.peers.member import Proxy
 from tests.support.member import Running, running
+from tests.support.tcp_proxy import Proxy
 
 Status = grpc.StatusCode
 

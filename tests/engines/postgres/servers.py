@@ -215,3 +215,8 @@ async def reached(call: Callable[[], Awaitable[Result]]) -> Result:
             return await call()
         except LogUnreachable:
             await asyncio.sleep(0.01)
+
+
+def url_at_port(postgres: LocalPostgres, port: int) -> str:
+    """Return a server's URL with another port, such as that of a proxy."""
+    return postgres.url.replace(f":{postgres.port}/", f":{port}/")

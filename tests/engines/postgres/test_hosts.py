@@ -8,8 +8,15 @@ import pytest
 
 from coordinator.engines.postgres.log import PostgresLog
 from coordinator.engines.shared.core.ports import LogFull, LogRefused, LogUnreachable
-from tests.engines.postgres.proxy import Proxy
-from tests.engines.postgres.servers import Pair, administer, programs, reached, take_no_changes
+from tests.engines.postgres.servers import (
+    Pair,
+    administer,
+    programs,
+    reached,
+    take_no_changes,
+    url_at_port,
+)
+from tests.support.tcp_proxy import Proxy
 from tools.postgres import LocalPostgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(90)]
@@ -109,8 +116,8 @@ async def test_a_server_that_restarts_read_only_needs_an_answer_from_its_standby
 
 async def test_attempts_that_a_proxy_swallows_delay_no_later_one(postgres, make_log):
     async with Proxy(lambda: postgres.port) as proxy:
-        log = make_log(proxy.url_for(postgres) + "?connect_timeout=3600")
-        async with proxy.silent():
+        log = make_log(url_at_port(postgres, proxy.port) + "?connect_timeout=3600")
+        with proxy.silent():
             while proxy.swallowed < 3:
                 with pytest.raises(LogUnreachable):
                     await log.open()
@@ -124,7 +131,7 @@ async def test_a_reader_catches_up_over_a_slow_link(postgres, make_log):
         await writer.append(str(number), number, bytes(100_000))
     async with Proxy(lambda: postgres.port) as proxy:
         proxy.bytes_per_second = 1_000_000
-        reader, names = make_log(proxy.url_for(postgres)), list[str]()
+        reader, names = make_log(url_at_port(postgres, proxy.port)), list[str]()
         await reached(reader.open)
         while len(names) < 40:
             with suppress(LogUnreachable):

@@ -1,9 +1,8 @@
-"""A member that records its network's callbacks, and a proxy that can break connections."""
+"""A member that records its network's callbacks, and a machine that starts such members."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -12,6 +11,7 @@ from coordinator.config import Address
 from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.network import StreamNetwork
+from tests.support.tcp_proxy import Proxy
 
 CLUSTER = 77
 HANGING_SECONDS = 10
@@ -149,85 +149,6 @@ class RecordingPeer:
     def describe(self) -> bytes:
         self._note("described")
         return b"member %d" % self.member
-
-
-class Proxy:
-    """Forwards TCP connections, until it is frozen or cut."""
-
-    def __init__(self, url: str) -> None:
-        self._port = int(url.rpartition(":")[2])
-        self._server: asyncio.Server | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._writers: set[asyncio.StreamWriter] = set()
-        self._flowing = asyncio.Event()
-        self._flowing.set()
-        self.accepted = 0
-        self.bytes_left: int | None = None
-        self.url = ""
-
-    async def start(self) -> None:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
-        self.url = f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
-
-    def freeze(self) -> None:
-        """Leave connections open and forward nothing."""
-        self._flowing.clear()
-
-    def thaw(self) -> None:
-        self._flowing.set()
-
-    def cut(self) -> None:
-        """Reset all connections; new ones are welcome."""
-        for writer in list(self._writers):
-            writer.transport.abort()
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.accepted += 1
-        task = asyncio.current_task()
-        assert task
-        self._tasks.add(task)
-        self._writers.add(writer)
-        other: asyncio.StreamWriter | None = None
-        try:
-            with contextlib.suppress(OSError, asyncio.IncompleteReadError):
-                far, other = await asyncio.open_connection("127.0.0.1", self._port)
-                self._writers.add(other)
-                await asyncio.wait(
-                    [
-                        asyncio.ensure_future(self._pump(reader, other)),
-                        asyncio.ensure_future(self._pump(far, writer)),
-                    ],
-                    return_when=asyncio.ALL_COMPLETED,
-                )
-        finally:
-            for one in (writer, other):
-                if one:
-                    one.transport.abort()
-                    self._writers.discard(one)
-            self._tasks.discard(task)
-
-    async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError, RuntimeError):  # uvloop has the latter for a cut
-            while data := await reader.read(65536):
-                await self._flowing.wait()
-                if self.bytes_left is not None:
-                    self.bytes_left -= len(data)
-                    if self.bytes_left < 0:
-                        self.bytes_left = None
-                        self.cut()
-                        break
-                writer.write(data)
-                await writer.drain()
-        writer.transport.abort()
-
-    async def close(self) -> None:
-        assert self._server
-        self._server.close()
-        self.thaw()
-        self.cut()
-        while self._tasks:
-            await asyncio.wait(self._tasks)
-        await self._server.wait_closed()
 
 
 class Machine:

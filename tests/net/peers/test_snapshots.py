@@ -11,7 +11,8 @@ from functools import partial
 import pytest
 
 from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
-from tests.net.peers.member import QUICK, Machine, Proxy, RecordingPeer, Sink, connect, via
+from tests.net.peers.member import QUICK, Machine, RecordingPeer, Sink, connect, via
+from tests.support.tcp_proxy import Proxy
 
 pytestmark = pytest.mark.asyncio
 
