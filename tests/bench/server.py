@@ -18,6 +18,7 @@ import psutil
 
 from coordinator_sdk.testing import free_port
 from tests.bench.meter import cpu_seconds_of
+from tests.support.member_flags import peer_flags
 
 START_SECONDS = 60.0
 """After which a server that does not serve counts as broken."""
@@ -32,7 +33,8 @@ class ServerBroken(Exception):
 class Server:
     """One server process on one data directory.
 
-    It keeps its port over restarts, so that clients find it again.
+    It keeps its port over restarts, so that clients find it again. Benchmarks time its start, which
+    rules out `CoordinatorProcess`: that class waits an extra second for a server that logs nothing.
     """
 
     def __init__(
@@ -116,10 +118,6 @@ class Server:
             return self._log.read_text(errors="replace")[-4000:]
         return ""
 
-    def is_running(self) -> bool:
-        """Tell whether the process lives."""
-        return self._process is not None and self._process.poll() is None
-
     def stop(self) -> int:
         """Stop in good order; give the exit status."""
         return self._end(signal.SIGTERM)
@@ -167,16 +165,9 @@ class Cluster:
     """
 
     def __init__(self, directory: Path, members: int = 3, *flags: str) -> None:
-        peers = [f"http://127.0.0.1:{free_port()}" for _ in range(members)]
-        together = ",".join(f"m{number}={url}" for number, url in enumerate(peers))
+        peers = {f"m{number}": f"http://127.0.0.1:{free_port()}" for number in range(members)}
         self.members = [
-            Server(
-                directory / f"m{number}",
-                *("--name", f"m{number}", "--initial-cluster", together),
-                *("--listen-peer-urls", url, "--initial-advertise-peer-urls", url),
-                *flags,
-            )
-            for number, url in enumerate(peers)
+            Server(directory / name, *peer_flags(name, peers), *flags) for name in peers
         ]
         self.url = self.follower_url = ""
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk.testing import free_port
+from tests.support.member_flags import member_flags
 
 DEBIAN, CONDA = "etcd-server/usr/bin", "etcd-3.4/bin"
 """Where `make compat-clients` puts the programs: of a later release line, and of 3.4."""
@@ -52,7 +53,7 @@ class EtcdServer:
     Attributes:
         url: Where clients reach it.
         peer_url: Where other members do.
-        members: All first members with their peer URLs, as ``--initial-cluster`` has them.
+        peers: The peer URLs of all first members, by name.
         data: The folder of its data.
     """
 
@@ -61,7 +62,7 @@ class EtcdServer:
     ) -> None:
         self.url = f"{scheme}://127.0.0.1:{free_port()}"
         self.peer_url = f"http://127.0.0.1:{free_port()}"
-        self.members = f"{name}={self.peer_url}"
+        self.peers = {name: self.peer_url}
         self.data = folder / f"etcd-{name}"
         self._name = name
         self._program = program
@@ -76,12 +77,8 @@ class EtcdServer:
 
     def command(self) -> list[str]:
         """Give the command that starts it."""
-        return [
-            *(str(self._program), "--data-dir", str(self.data), f"--name={self._name}"),
-            *(f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}"),
-            *(f"--listen-peer-urls={self.peer_url}", f"--initial-cluster={self.members}"),
-            *(f"--initial-advertise-peer-urls={self.peer_url}", *self._flags),
-        ]
+        addresses = member_flags(self._name, self.url, self.peers)
+        return [str(self._program), "--data-dir", str(self.data), *addresses, *self._flags]
 
     async def start(self) -> None:
         """Start it, and wait until it serves."""
@@ -137,9 +134,9 @@ async def etcd(folder: Path, repository: Path) -> AsyncIterator[int]:
 async def etcd_cluster(program: Path, folder: Path, *flags: str) -> AsyncIterator[list[EtcdServer]]:
     """Run an etcd of three members."""
     servers = [EtcdServer(program, folder, *flags, name=name) for name in "abc"]
-    members = ",".join(server.members for server in servers)
+    peers = {name: url for server in servers for name, url in server.peers.items()}
     for server in servers:
-        server.members = members
+        server.peers = peers
     try:
         await asyncio.gather(*(server.start() for server in servers))
         yield servers

@@ -14,8 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from coordinator_sdk.testing import free_port
-from tests.server.etcd.starting import settled, started, stopped
+from tests.server.etcd.starting import cluster
 
 PORT = 2379
 FLOOR = 0.95
@@ -45,28 +44,8 @@ async def suite(folder: Path, clients: Path, arguments: list[str]) -> int:
     if not python.is_file():
         say(f"{python.parents[1].name} is not installed: make compat-clients")
         return 2
-    names = ["pifpaf0", "pifpaf1", "pifpaf2"]
-    ports = [(PORT if not n else free_port(), free_port()) for n in range(3)]
-    whole = ",".join(
-        f"{name}=http://127.0.0.1:{peer}" for name, (_, peer) in zip(names, ports, strict=True)
-    )
     with tempfile.TemporaryDirectory() as data:
-        made = await asyncio.gather(
-            *(
-                started(
-                    *("--name", name, f"--initial-cluster={whole}"),
-                    *(f"--listen-client-urls=http://127.0.0.1:{client}",),
-                    *(f"--advertise-client-urls=http://127.0.0.1:{client}",),
-                    *(f"--listen-peer-urls=http://127.0.0.1:{peer}",),
-                    *(f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}",),
-                    folder=Path(data),
-                )
-                for name, (client, peer) in zip(names, ports, strict=True)
-            )
-        )
-        draining = [asyncio.ensure_future(_drained(process)) for process, _ in made]
-        try:
-            await settled(PORT)
+        async with cluster(Path(data), prefix="pifpaf", first_port=PORT):
             process = await asyncio.create_subprocess_exec(
                 *(str(python), "-m", "pytest", "-q", "-o", "addopts=", "-p", "no:cacheprovider"),
                 "tests",
@@ -83,23 +62,12 @@ async def suite(folder: Path, clients: Path, arguments: list[str]) -> int:
                 sys.stdout.write(line)
                 sys.stdout.flush()
             await process.wait()
-        finally:
-            for task in draining:
-                task.cancel()
-            await asyncio.gather(*(stopped(process) for process, _ in made))
     found = counted(printed)
     passed = found.get("passed", 0)
     total = passed + found.get("failed", 0)
     share = passed / total if total else 0.0
     say(f"{package}: {passed} of {total} pass, {share:.1%}; the floor is {FLOOR:.0%}")
     return 0 if share >= FLOOR else 1
-
-
-async def _drained(process: asyncio.subprocess.Process) -> None:
-    """Read what a member logs: it would wait for its reader."""
-    assert process.stderr is not None
-    while await process.stderr.readline():
-        pass
 
 
 def main() -> int:

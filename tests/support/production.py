@@ -110,6 +110,17 @@ def settings() -> dict[str, Any]:
     }
 
 
+def tls_flags() -> list[str]:
+    """Return the flags for TLS on the client and peer ports, which etcd accepts too."""
+    return [
+        *("--cert-file", certificate("server")),
+        *("--key-file", certificate("server-key")),
+        *("--peer-cert-file", certificate("peer")),
+        *("--peer-key-file", certificate("peer-key")),
+        *("--peer-trusted-ca-file", certificate("peer-ca")),
+    ]
+
+
 def environment() -> dict[str, str]:
     """Return the variables with which an SDK program reaches a prepared cluster."""
     return {"COORDINATOR_CACERT": certificate("ca"), **_CREDENTIAL}

@@ -22,6 +22,7 @@ from coordinator_sdk.testing import free_port
 from tests.bench.meter import cpu_seconds_of
 from tests.bench.report import ROOT
 from tests.bench.server import Cluster, Server, ServerBroken
+from tests.support.member_flags import member_flags
 
 FOLDER = ROOT / ".data" / "bench-peers"
 """Where tools/bench_peers.sh puts the peers."""
@@ -175,19 +176,15 @@ class PeerProcesses:
 
 def etcd(program: Program, directory: Path, count: int) -> PeerProcesses:
     """Start etcd with its defaults: the log is synced before a write is answered."""
-    clients, peers = ([free_port() for _ in range(count)] for _ in "cp")
-    together = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
-    commands = []
-    for n, (client, peer) in enumerate(zip(clients, peers, strict=True)):
-        serving, joining = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
-        commands.append(
-            (
-                *("--name", f"m{n}", "--data-dir", str(directory / f"m{n}")),
-                *("--listen-client-urls", serving, "--advertise-client-urls", serving),
-                *("--listen-peer-urls", joining, "--initial-advertise-peer-urls", joining),
-                *("--initial-cluster", together, "--log-level", "error"),
-            )
+    clients = [free_port() for _ in range(count)]
+    peers = {f"m{n}": f"http://127.0.0.1:{free_port()}" for n in range(count)}
+    commands = [
+        (
+            *member_flags(name, f"http://127.0.0.1:{port}", peers),
+            *("--data-dir", str(directory / name), "--log-level", "error"),
         )
+        for name, port in zip(peers, clients, strict=True)
+    ]
 
     def leads(port: int) -> bool:
         url = f"http://127.0.0.1:{port}/v3/maintenance/status"

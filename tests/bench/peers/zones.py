@@ -14,6 +14,7 @@ from coordinator_sdk.trust import dialling_context
 from tests.bench.peers.relay import HOST, Relay
 from tests.bench.peers.servers import START_SECONDS, PeerProcesses, Program
 from tests.support import production
+from tests.support.member_flags import member_flags
 from tests.support.production import PASSWORD, USER, certificate
 
 MEMBERS = 3
@@ -57,23 +58,17 @@ class Zones(PeerProcesses):
         self._relay = Relay(peers, round_trip_ms)
         advertised = self._relay.ports if round_trip_ms else peers
         self._has_login = False
-        together = ",".join(f"m{n}={_url(port)}" for n, port in enumerate(advertised))
+        peer_urls = {f"m{n}": _url(port) for n, port in enumerate(advertised)}
         # Logins precede the measurement, so a cheap hash only shortens the run.
         cost = f"--password-cost={production.PASSWORD_COST}"
         commands = [
             (
-                *("--name", f"m{n}", "--data-dir", str(directory / f"m{n}")),
-                *("--listen-client-urls", _url(port), "--advertise-client-urls", _url(port)),
-                *("--listen-peer-urls", _url(peers[n])),
-                *("--initial-advertise-peer-urls", _url(advertised[n])),
-                *("--cert-file", certificate("server"), "--key-file", certificate("server-key")),
-                *("--peer-cert-file", certificate("peer")),
-                *("--peer-key-file", certificate("peer-key")),
-                *("--peer-trusted-ca-file", certificate("peer-ca")),
-                *("--initial-cluster", together, "--log-level", "error"),
+                *member_flags(name, _url(port), peer_urls, listen_peer_url=_url(peer)),
+                *production.tls_flags(),
+                *("--data-dir", str(directory / name), "--log-level", "error"),
                 cost if program is COORDINATOR else "--bcrypt-cost=4",
             )
-            for n, port in enumerate(ports)
+            for name, port, peer in zip(peer_urls, ports, peers, strict=True)
         ]
         super().__init__(program, commands, ports)
         self.start(self._is_complete)

@@ -13,6 +13,8 @@ from typing import Any
 
 import httpx
 
+from tests.support.member_flags import member_flags
+
 FIRST_PORT = 2379
 """The port of the first member, which some programs insist on; the others' are 1000 apart."""
 
@@ -84,17 +86,15 @@ class StaticCluster:
 
     async def _launch(self, number: int) -> None:
         client = f"http://{self.endpoints[number]}"
-        peers = [
-            f"http://127.0.0.1:{FIRST_PORT + 1000 * n + 1}" for n in range(len(self.endpoints))
-        ]
-        whole = ",".join(f"m{n}={url}" for n, url in enumerate(peers))
+        peers = {
+            f"m{n}": f"http://127.0.0.1:{FIRST_PORT + 1000 * n + 1}"
+            for n in range(len(self.endpoints))
+        }
         with (self._folder / f"member-{number}.log").open("ab") as log:
             self._processes[number] = await asyncio.create_subprocess_exec(
-                *(*self._program, f"--name=m{number}", f"--data-dir={self._folder / f'm{number}'}"),
-                *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-                f"--listen-peer-urls={peers[number]}",
-                f"--initial-advertise-peer-urls={peers[number]}",
-                f"--initial-cluster={whole}",
+                *self._program,
+                f"--data-dir={self._folder / f'm{number}'}",
+                *member_flags(f"m{number}", client, peers),
                 stdout=log,
                 stderr=log,
                 env={k: v for k, v in os.environ.items() if not k.startswith("ETCD_")},

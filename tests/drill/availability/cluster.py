@@ -23,8 +23,9 @@ from tests.compat.consul.servers import started, unpacked
 from tests.drill.availability import name_servers
 from tests.drill.availability.links import Network
 from tests.support import slow_disk
+from tests.support.member_flags import member_flags
 from tests.support.processes import START_SECONDS
-from tests.support.production import certificate, client_context
+from tests.support.production import certificate, client_context, tls_flags
 
 HEALTH_PATHS = {"coordinator": "/readyz", "etcd": "/health"}
 HEALTH_SECONDS = 2.0
@@ -175,20 +176,12 @@ class Cluster:
 
     def _flags(self, member: Member, directory: Path) -> list[str]:
         host = "localhost" if self.has_name_servers else "127.0.0.1"
-        peers = ",".join(f"{peer.name}=https://{host}:{peer.link_port}" for peer in self.members)
+        peers = {peer.name: f"https://{host}:{peer.link_port}" for peer in self.members}
+        listen_url = url_of(member.peer_port)
         return [
-            f"--name={member.name}",
             f"--data-dir={directory / member.name}",
-            f"--listen-client-urls={url_of(member.port)}",
-            f"--advertise-client-urls={url_of(member.port)}",
-            f"--listen-peer-urls={url_of(member.peer_port)}",
-            f"--initial-advertise-peer-urls=https://{host}:{member.link_port}",
-            f"--initial-cluster={peers}",
-            f"--cert-file={certificate('server')}",
-            f"--key-file={certificate('server-key')}",
-            f"--peer-cert-file={certificate('peer')}",
-            f"--peer-key-file={certificate('peer-key')}",
-            f"--peer-trusted-ca-file={certificate('peer-ca')}",
+            *member_flags(member.name, url_of(member.port), peers, listen_peer_url=listen_url),
+            *tls_flags(),
         ]
 
     def _haproxy_configuration(self) -> str:

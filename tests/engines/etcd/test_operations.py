@@ -25,7 +25,7 @@ async def test_a_learner_is_skipped(tmp_path: Path, repository: Path) -> None:
     program = etcd_program(repository)
     async with running_etcd(EtcdServer(program, tmp_path, *FLAGS)) as voter:
         learner = EtcdServer(program, tmp_path, "--initial-cluster-state=existing", name="b")
-        learner.members += f",{voter.members}"
+        learner.peers |= voter.peers
         async with connected(voter.port) as grpc:
             await Administrator(grpc).call(
                 "Cluster/MemberAdd", peerURLs=[learner.peer_url], isLearner=True

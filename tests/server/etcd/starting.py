@@ -12,6 +12,7 @@ from pathlib import Path
 
 from coordinator_sdk.testing import free_port
 from tests.server.etcd.client import Refused, connected
+from tests.support.member_flags import member_flags
 
 SERVE = (sys.executable, "-m", "coordinator.cli.etcd")
 
@@ -72,26 +73,36 @@ async def leader_of(ports: Sequence[int]) -> int:
 
 
 @contextlib.asynccontextmanager
-async def cluster(folder: Path) -> AsyncIterator[list[int]]:
-    """Start three as a static cluster; return their client ports."""
-    ports = [(free_port(), free_port()) for _ in range(3)]
-    whole = ",".join(f"m{n}=http://127.0.0.1:{peer}" for n, (_, peer) in enumerate(ports))
+async def cluster(
+    folder: Path, *, prefix: str = "m", first_port: int = 0
+) -> AsyncIterator[list[int]]:
+    """Start three as a static cluster; return their client ports.
+
+    Args:
+        folder: Their working directory.
+        prefix: Their names are this and a number from 0.
+        first_port: The first member's client port; a free one by default.
+    """
+    ports = [first_port or free_port(), free_port(), free_port()]
+    peers = {f"{prefix}{n}": f"http://127.0.0.1:{free_port()}" for n in range(3)}
     created = await asyncio.gather(
         *(
             started(
-                *(f"--name=m{n}", f"--initial-cluster={whole}", "--initial-cluster-state=new"),
-                *(f"--listen-client-urls=http://127.0.0.1:{client}",),
-                *(f"--advertise-client-urls=http://127.0.0.1:{client}",),
-                *(f"--listen-peer-urls=http://127.0.0.1:{peer}",),
-                *(f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}",),
+                *member_flags(name, f"http://127.0.0.1:{port}", peers),
+                "--initial-cluster-state=new",
                 folder=folder,
             )
-            for n, (client, peer) in enumerate(ports)
+            for name, port in zip(peers, ports, strict=True)
         )
     )
+    # A member would block if nobody read its log.
+    readers = [asyncio.create_task(process.communicate()) for process, _ in created]
     try:
-        for client, _ in ports:
-            await settled(client)
-        yield [client for client, _ in ports]
+        for port in ports:
+            await settled(port)
+        yield ports
     finally:
+        for reader in readers:
+            reader.cancel()
+        await asyncio.wait(readers)
         await asyncio.gather(*(stopped(process) for process, _ in created))
