@@ -1,6 +1,6 @@
 """``python -m tests.bench.agent [--check]``: what 1,000 blocking queries cost the agent.
 
-The figures go into tests/bench/README.md.
+The figures go into tests/bench/RESULTS.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``python -m tests.bench.cpu``: where a request spends its time, written to tests/bench/README.md.
+"""``python -m tests.bench.cpu``: where a request spends its time, for tests/bench/RESULTS.md.
 
 Drives one connection of a member in this process, without a network, and counts in its thread:
 CPU time, the best of many short runs, which others on the machine disturb least; and the calls
@@ -45,7 +45,7 @@ from coordinator_sdk.testing import free_port
 from tests.support.formats import new_machine
 from tests.support.member import Running, running
 
-PAGE = Path(__file__).resolve().with_name("README.md")
+PAGE = Path(__file__).resolve().with_name("RESULTS.md")
 BEGIN = "<!-- cpu: written by `python -m tests.bench.cpu` -->"
 END = "<!-- end of cpu -->"
 CLIENT = 77

@@ -1,7 +1,7 @@
 """``python -m tests.bench.embedded [--check]``: how long tests wait for their coordinators.
 
 Starts them in this process, as the fixtures for pytest do, and as processes; the table goes into
-tests/bench/README.md.
+tests/bench/RESULTS.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """``python -m tests.bench.engines``: compare built-in Raft, etcd and PostgreSQL as the log.
 
 All run at once on this machine, and are loaded in turns, so that the others' share is the same for
-each. The table goes into tests/bench/README.md, with its heading.
+each. The table goes into tests/bench/RESULTS.md.
 """
 
 from __future__ import annotations
@@ -54,13 +54,6 @@ WORKLOADS = {
     "lock hand-over to the next of 10 waiters": (lock_handover, "p50_ms", "ms p50"),
 }
 KILLED = "longest write pause after `kill -9` of the writer's member, median"
-INTRO = """\
-## On a shared log
-
-`make bench NAME=engines` compares the built-in Raft engine with replicas that keep their log in
-[etcd or PostgreSQL](../../docs/howto/shared-log.md). All three setups run on the same cores and
-disk, and receive the load in turn.
-"""
 
 Members = list[CoordinatorProcess]
 
@@ -198,7 +191,7 @@ def main(argv: list[str]) -> int:
             f"Figures are medians of {arguments.rounds} runs. A write of "
             f"2.3 kB with fdatasync took {facts['disk']['p50_ms']:.2f} ms (p50)."
         )
-        part = "\n".join([BEGIN, "", INTRO, intro, "", *lines, "", END])
+        part = "\n".join([BEGIN, "", intro, "", *lines, "", END])
         PAGE.write_text(replaced(PAGE.read_text(), part))
         print(f"{PAGE} has these figures")
     return 0

@@ -1,4 +1,4 @@
-"""``python -m tests.bench.limits``: what a workload spends its time on, for tests/bench/README.md.
+"""``python -m tests.bench.limits``: what a workload spends its time on, for tests/bench/RESULTS.md.
 
 Of each second: for how long the thread of the member that serves works, in its own code and in
 system calls, for how long the log is synced, and for how long all others work meanwhile.
@@ -34,14 +34,6 @@ NAMES = (
     *("fanout", "list_1000", "put_c1_on_three", "put_c64_on_three"),
 )
 SYNCS = re.compile(r"^etcd_disk_wal_fsync_duration_seconds_sum (\S+)$", re.MULTILINE)
-TEXT = """\
-### Bottlenecks
-
-`make bench NAME=limits` shows how busy each resource is during a workload, as a share of elapsed
-time. The first two resources are the main thread of the serving member, which in a cluster is the
-leader. A thread that is always busy is the bottleneck. If no thread is, calls are waiting for the
-disk and for process wake-ups. The last column shows a single caller's latency, followed by an
-estimate of that latency if the member's code took no time."""
 ALONE = ("put_c1", "lock_uncontended", "lock_handover", "put_c1_on_three")
 """Where one call follows the other."""
 
@@ -145,7 +137,7 @@ def main(argv: list[str]) -> int:
             f"{machine['cpu']}, {machine['python']}. "
             f"Other programs used at most {others:.0f} % of one core."
         )
-        part = "\n".join([BEGIN, "", TEXT, "", *lines, "", facts, "", END])
+        part = "\n".join([BEGIN, "", *lines, "", facts, "", END])
         PAGE.write_text(replaced(PAGE.read_text(), part))
         print(f"{PAGE} has these figures")
     return 0

@@ -1,6 +1,6 @@
 """``python -m tests.bench.registry [--check]``: what one change costs in ever larger registries.
 
-The figures go into tests/bench/README.md.
+The figures go into tests/bench/RESULTS.md.
 """
 
 from __future__ import annotations

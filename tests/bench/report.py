@@ -13,7 +13,7 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-PAGE = HERE / "README.md"
+PAGE = HERE / "RESULTS.md"
 
 ROWS: dict[str, tuple[str, tuple[tuple[str, str], ...]]] = {
     "put_c1": ("put, one caller", (("p50_ms", "ms p50"), ("puts_per_s", "/s"))),

@@ -2,7 +2,7 @@
 
 Queues for a semaphore, schedules and a group of three sizes, each on a fresh member: what one more
 costs it, and how long a put of another client took at most meanwhile. The table goes into
-tests/bench/README.md.
+tests/bench/RESULTS.md.
 """
 
 from __future__ import annotations

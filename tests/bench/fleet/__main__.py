@@ -2,7 +2,7 @@
 
 Each part writes bench-results/fleet-PART.json. At full size, `consul` also writes its table in
 tests/bench/peers/README.md. `scale` and `failure` write their figures in docs/howto/sizing.md and
-tests/bench/README.md if they run together.
+tests/bench/RESULTS.md if they run together.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Ever more keys, watches, sessions, topics and so on, each on a fresh member, and beside etcd where
 it has the same: what a call costs the member's processor, and how long a put of another client
 takes at most meanwhile. Only a complete run redraws the picture and rewrites the tables of
-tests/bench/README.md.
+tests/bench/RESULTS.md.
 """
 
 from __future__ import annotations
@@ -36,15 +36,8 @@ depend on the size. etcd is measured with the same client and calls.
 
 ![CPU time per call against the number of objects](../../docs/img/growth.svg)
 
-`make bench NAME=growth` measures each operation once. With `CHECK=1`, it fails in these cases:
-
-- A call costs more than twice as much at the largest size as at the smaller sizes.
-- Another client's slowest put takes more than 50 times as long as on an idle member.
-- A dashboard page or Prometheus costs more than ten times as much as the median page.
-
 The first table shows another client's slowest put during each operation. A dash means that no put
-overlapped the operation. A put waits for a preceding bulk deletion, because the log is ordered and
-every deleted key is recorded in the history. The second table shows the cost of monitoring."""
+overlapped the operation. The second table shows the cost of monitoring."""
 PICTURE = ROOT / "docs" / "img" / "growth.svg"
 RESULTS = ROOT / "bench-results" / "growth"
 PEERS = ROOT / ".data" / "bench-peers"

@@ -13,7 +13,7 @@ from tests.bench.verdicts import verdict
 
 PAGES = {
     ROOT / "docs" / "performance.md": ("users",),
-    ROOT / "tests" / "bench" / "README.md": ("wildcard", "relay", "idle"),
+    ROOT / "tests" / "bench" / "RESULTS.md": ("wildcard", "relay", "idle"),
 }
 RECORDED = Path(__file__).with_name("results.json")
 RUNS_KEPT = 3

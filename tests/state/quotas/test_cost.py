@@ -61,8 +61,8 @@ def byte_codes(other_quotas: int, *, is_batched: bool) -> float:
     ("row", "is_batched"), [("unbatched put", False), ("put in a batch of 64", True)]
 )
 def test_accounting_is_at_most_a_twentieth_of_a_put(repository: Path, row: str, is_batched: bool):
-    """The whole put is as tests/bench/README.md has measured it."""
-    page = (repository / "tests" / "bench" / "README.md").read_text(encoding="utf-8")
+    """The whole put is as tests/bench/RESULTS.md has measured it."""
+    page = (repository / "tests" / "bench" / "RESULTS.md").read_text(encoding="utf-8")
     (whole,) = re.findall(rf"^\| {row} \| [^|]+ \| \d+ \| ([\d,]+) \|", page, re.MULTILINE)
     cost = byte_codes(0, is_batched=is_batched)
     assert 0 < cost <= int(whole.replace(",", "")) / 20
