@@ -56,14 +56,16 @@ class Replication:
         self._log = log
         self._sent = log.last_index
         """The index that the next append follows."""
-        self._sent_commit = 0
-        self._window: deque[tuple[int, int]] = deque()
-        """The last index and the payload size of each unacknowledged append."""
-        self._window_bytes = 0
         self._is_probe_due = False
         self._may_probe = True
         self._snapshot_index = 0
         """The index of the snapshot that is being transferred; 0 for none."""
+        self._announced_commit = 0
+        """The commit index that the last append carried."""
+        self._stream_bytes = 0
+        """The payload of all appends so far."""
+        self._marks: deque[tuple[int, int]] = deque()
+        """For recent appends with entries: the last index, and `_stream_bytes` before sending."""
 
     # Events.
 
@@ -77,9 +79,6 @@ class Replication:
         self.silent_ticks = 0
         if index > self.match:
             self.match = index
-            window = self._window
-            while window and window[0][0] <= index:
-                self._window_bytes -= window.popleft()[1]
         if index >= self._sent:
             self._sent = index
             # An old acknowledgment must not end the wait for a snapshot that is still needed.
@@ -88,15 +87,22 @@ class Replication:
                 self._snapshot_index = 0
 
     def reject(self, message: Message) -> None:
-        """Handle a rejection: continue the search from the follower's hint."""
+        """Handle a rejection: continue the search from the follower's hint.
+
+        The follower lacks the entry at ``index``. The logs agree at most up to ``reject_hint``,
+        where the follower has the term ``log_term``, which is 0 if it is not given.
+
+        A rejection may be old or repeated. What the follower has acknowledged overrides it, and
+        during a search only the answer about the position that is being tried counts.
+        """
         self.silent_ticks = 0
-        # After one lost append, the follower rejects all later ones. Only the first counts.
-        if message.index <= self.match or (self.is_searching and message.index != self._sent):
+        lacking = message.index
+        if lacking <= self.match or (self.is_searching and lacking != self._sent):
             return
-        position = min(message.reject_hint, message.index - 1)
+        ceiling = min(lacking - 1, message.reject_hint)
         if message.log_term:
-            position = self._log.last_possible_match(position, message.log_term)
-        self._search_from(max(position, self.match))
+            ceiling = self._log.last_possible_match(ceiling, message.log_term)
+        self._search_from(max(ceiling, self.match))
         self._is_probe_due = True
 
     def answer_heartbeat(self, round_number: int) -> None:
@@ -123,8 +129,7 @@ class Replication:
         self.is_searching = True
         self._is_probe_due = False
         self._sent = index
-        self._window.clear()
-        self._window_bytes = 0
+        self._marks.clear()
 
     # Output.
 
@@ -134,16 +139,12 @@ class Replication:
         if self._snapshot_index:
             return False
         if not self.is_searching:
-            while (
-                self._sent < log.last_index
-                and len(self._window) < WINDOW_MESSAGES
-                and self._window_bytes < WINDOW_BYTES
-            ):
+            while self._sent < log.last_index and self._is_window_open():
                 if self._sent < log.base_index:
                     return True
                 self._send(log.entries_after(self._sent, MESSAGE_BYTES_MAX), messages)
-            # Announce a commit at once, unless the follower has none of the entries that it covers.
-            if self._sent_commit < log.committed and self._sent_commit < self._sent:
+            # A follower can use a commit index only as far as the entries that were sent to it.
+            if log.committed > self._announced_commit and self._sent > self._announced_commit:
                 self._is_probe_due = True
         if self._is_probe_due:
             if self._sent < log.base_index:
@@ -151,9 +152,23 @@ class Replication:
             self._send([], messages)
         return False
 
+    def _is_window_open(self) -> bool:
+        """Return whether the outstanding appends are below both limits, and forget the others.
+
+        An append with entries is outstanding, with its whole payload, until `match` reaches its
+        last entry or a search starts. The window extends from the oldest one to the stream's end.
+        """
+        marks = self._marks
+        while marks:
+            last_index, offset = marks[0]
+            if last_index > self.match:
+                return len(marks) < WINDOW_MESSAGES and self._stream_bytes - offset < WINDOW_BYTES
+            marks.popleft()
+        return True
+
     def _send(self, entries: list[Entry], messages: list[Message]) -> None:
         log, after = self._log, self._sent
-        commit = self._sent_commit = log.committed
+        commit = self._announced_commit = log.committed
         after_term = log.term_at(after)
         messages.append(
             Message(
@@ -162,10 +177,9 @@ class Replication:
         )
         self._is_probe_due = False  # Any append serves as a probe.
         if entries:
-            last = self._sent = after + len(entries)
-            size = log.bytes_between(after, last)
-            self._window.append((last, size))
-            self._window_bytes += size
+            self._sent = after + len(entries)
+            self._marks.append((self._sent, self._stream_bytes))
+            self._stream_bytes += log.bytes_between(after, self._sent)
 
     def start_snapshot(self, index: int) -> None:
         """Send no appends until the transfer of a snapshot has ended."""

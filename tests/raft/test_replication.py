@@ -158,6 +158,31 @@ def test_messages_and_windows_are_limited_in_bytes():
     assert group[2].log.last_index == group[1].log.last_index
 
 
+def test_an_append_fills_the_window_until_its_last_entry_is_acknowledged(monkeypatch):
+    monkeypatch.setattr("coordinator.raft.replication.WINDOW_BYTES", 2)
+    group = Group()
+    group.down = {3}
+    first = group.propose(b"a", b"b")
+    group[1].log.trim(first + 1)
+    group.sent.clear()
+    group.propose(b"c")
+    assert group.to(3, APPEND) == [], "it could not use the new commit index either"
+    assert group[1].receive(ANSWER, 3, 2, index=first) == []
+    [append] = group[1].receive(ANSWER, 3, 2, index=first + 1)
+    assert ([each.data for each in append.entries], append.commit) == ([b"c"], first + 2)
+
+
+@pytest.mark.parametrize(("hint", "term", "tried"), [(3, 0, 3), (9, 2, 4), (0, 0, 2), (4, 1, 2)])
+def test_a_rejection_causes_one_probe_at_the_highest_possible_match(hint, term, tried):
+    group = Group()
+    group.down = {3}
+    group.propose(b"a", b"b", b"c")
+    rejection = {"index": 5, "reject": True, "reject_hint": hint, "log_term": term}
+    [probe] = group[1].receive(ANSWER, 3, 2, **rejection)
+    assert (probe.index, probe.entries) == (tried, [])
+    assert group[1].receive(ANSWER, 3, 2, **rejection) == []
+
+
 def test_a_full_backlog_refuses_proposals_until_it_is_applied():
     group = Group()
     group[1].is_applying = False
