@@ -292,6 +292,29 @@ def test_a_quote_has_to_be_closed() -> None:
     assert refusal.value.status == 3
 
 
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        (" a\u2003b\t", ["a", "b"]),
+        ("a\"b c'd\\ e", ['a"b', "c'd\\", "e"]),
+        (r'"a\"\n\\"b', ['a"\n\\', "b"]),
+        (r"'a\n\'b", ["a\\n\\", "b"]),
+        ("''\"\"", ["", ""]),
+        ('"a\nb"', ["a\nb"]),
+    ],
+)
+def test_the_first_character_decides_the_kind_of_a_word(line: str, expected: list[str]) -> None:
+    """Only a leading quote quotes, and only double quotes have escapes."""
+    assert txn.words(line) == expected
+
+
+@pytest.mark.parametrize("line", ["'a", r'"a\"', '"a\\', '"a\\\nb"', r'"\Uffffffff" "'])
+def test_an_unclosed_quote_is_the_first_error(line: str) -> None:
+    """It is reported even after an invalid escape; a line feed cannot be escaped."""
+    with pytest.raises(CommandError, match="this line has an unclosed quote"):
+        txn.words(line)
+
+
 def test_comparisons_are_parsed() -> None:
     """Every target and relation of a comparison is understood."""
     assert txn.compare_of('mod("k") > "0"') == Compare(

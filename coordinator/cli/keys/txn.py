@@ -40,8 +40,10 @@ _RELATIONS = {
 }
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
 _COMPARE = re.compile(rf"\s*(\w+)\(\s*({_QUOTED})\s*\)\s*(\S+?)\s*({_QUOTED})\s*\Z")
-_WORD = re.compile(rf"{_QUOTED}|'[^']*'|[^'\"\s]\S*[^'\"\s]?")
 _ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{3}|.)", re.DOTALL)
+_SPACE = re.compile(r"\s")
+_NOT_SPACE = re.compile(r"\S")
+_ESCAPE_OR_QUOTE = re.compile(r'\\.|"', re.DOTALL)
 _SIMPLE = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
 
 
@@ -72,24 +74,46 @@ def unquote(text: str) -> str:
 def words(line: str) -> list[str]:
     """Split a line as a shell would: words, "double quoted", 'single quoted'.
 
+    The first character decides a word's kind. A bare word runs to the next whitespace, and quotes
+    and backslashes in it are ordinary. A quoted word may be empty, and the next word may follow it
+    without a space. Only double quotes have escapes.
+
     Raises:
-        CommandError: A quote is not closed.
+        CommandError: A quote is not closed. This is checked before any escape is resolved.
     """
-    if any(quote in _WORD.sub("", line) for quote in "\"'"):
-        raise CommandError(
-            "this line has an unclosed quote; to include a line break in a value, write \\n "
-            "inside double quotes",
-            BAD_INPUT,
-        )
-    parsed = []
-    for word in _WORD.findall(line):
-        if word[0] == '"':
-            parsed.append(unquote(word))
-        elif word[0] == "'":
-            parsed.append(word[1:-1])
-        else:
-            parsed.append(word)
-    return parsed
+    written = []
+    end = 0
+    while first := _NOT_SPACE.search(line, end):
+        end = _word_end(line, first.start())
+        written.append(line[first.start() : end])
+    return [_word_value(word) for word in written]
+
+
+def _word_end(line: str, start: int) -> int:
+    """Return the position after a word, including its closing quote."""
+    if line[start] == '"':
+        for mark in _ESCAPE_OR_QUOTE.finditer(line, start + 1):
+            if mark[0] == '"':
+                return mark.end()
+            if mark[0] == "\\\n":  # A line feed cannot be escaped.
+                break
+    elif line[start] == "'":
+        if (closing := line.find("'", start + 1)) >= 0:
+            return closing + 1
+    else:
+        space = _SPACE.search(line, start)
+        return space.start() if space else len(line)
+    raise CommandError(
+        "this line has an unclosed quote; "
+        "to include a line break in a value, write \\n inside double quotes",
+        BAD_INPUT,
+    )
+
+
+def _word_value(word: str) -> str:
+    if word[0] == '"':
+        return unquote(word)
+    return word[1:-1] if word[0] == "'" else word
 
 
 def _bad_line(kind: str, line: str, reason: str) -> CommandError:
