@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from coordinator_sdk.errors import NoLeader
-from coordinator_sdk.protocol.kv import prefix_end
+from coordinator.server.etcd.services import recipes
+from coordinator_sdk.errors import NoLeader, PermissionDenied
+from coordinator_sdk.protocol.kv import Event, Watch, prefix_end
 from tests.server.etcd.client import Grpc, Refused, connected
 from tests.support.member import Running
 from tests.support.waiting import until
@@ -157,3 +158,155 @@ async def test_a_queued_call_that_loses_the_leader_has_an_unknown_outcome(
     monkeypatch.setattr(member.node, "read", lambda done, **options: done(NoLeader("no leader")))
     with pytest.raises(Refused, match="14: etcdserver: request timed out"):
         await grpc.call(f"{LOCK}Lock", name=b"leaderless", lease=number)
+
+
+class Observed:
+    """An election whose observer pauses before each watch, so that it can be made to lag.
+
+    Attributes:
+        reads: How often the observer has read the leader.
+    """
+
+    def __init__(self, grpc: Grpc, name: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.reads = 0
+        self._grpc = grpc
+        self._name = name
+        self._prefix = name + b"/"
+        self._paused: asyncio.Queue[None] = asyncio.Queue()
+        self._permits = asyncio.Semaphore(0)
+        ask, next_events = recipes.Recipe.ask, recipes.Recipe.next_events
+
+        async def counted(recipe: recipes.Recipe, op: Any) -> Any:
+            self.reads += 1
+            return await ask(recipe, op)
+
+        async def paused(recipe: recipes.Recipe, op: Watch) -> list[Event]:
+            self._paused.put_nowait(None)
+            await self._permits.acquire()
+            return await next_events(recipe, op)
+
+        monkeypatch.setattr(recipes.Recipe, "ask", counted)
+        monkeypatch.setattr(recipes.Recipe, "next_events", paused)
+
+    async def start(self) -> None:
+        """Open the stream, and wait for the observer's first pause."""
+        self._stream = self._grpc.stream(f"{ELECTION}Observe")
+        self._stream.send(name=self._name, last=True)
+        await self._paused.get()
+
+    def resume(self) -> None:
+        """Allow one watch."""
+        self._permits.release()
+
+    async def advance(self) -> None:
+        """Allow one watch, and wait for the next pause."""
+        self.resume()
+        await self._paused.get()
+
+    async def put(self, key: bytes, value: bytes = b"") -> int:
+        """Write a candidate's key; return the revision."""
+        answer = await self._grpc.call(f"{KV}Put", key=self._prefix + key, value=value)
+        return int(answer.header.revision)
+
+    async def delete(self, key: bytes) -> int:
+        """Delete a candidate's key; return the revision."""
+        answer = await self._grpc.call(f"{KV}DeleteRange", key=self._prefix + key)
+        return int(answer.header.revision)
+
+    async def heard(self) -> tuple[bytes, bytes, int]:
+        """Return the candidate, the value and the header's revision of the next response."""
+        answer = await self._stream.receive()
+        return answer.kv.key.removeprefix(self._prefix), answer.kv.value, answer.header.revision
+
+
+@pytest.fixture
+def election(
+    grpc: Grpc, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> Observed:
+    """An election that is named after the test."""
+    return Observed(grpc, request.node.name.encode(), monkeypatch)
+
+
+async def test_an_observer_starts_with_the_oldest_key(election: Observed) -> None:
+    """It gets the current value, with the revision of the read."""
+    await election.put(b"z", b"1")
+    await election.put(b"z", b"2")
+    revision = await election.put(b"a")
+    await election.start()
+    assert await election.heard() == (b"z", b"2", revision)
+
+
+async def test_an_observer_gets_nothing_without_a_leader(election: Observed) -> None:
+    """That holds at the start, after a leader that it missed, and after one that it reported."""
+    await election.start()
+    await election.put(b"a", b"missed")
+    for value in (b"1", b"2"):
+        await election.delete(b"a")
+        await election.advance()
+        revision = await election.put(b"a", value)
+        await election.advance()
+        assert await election.heard() == (b"a", value, revision)
+
+
+async def test_a_lagging_observer_gets_every_put_and_then_the_successor(election: Observed) -> None:
+    """The successor's key is older than those puts, and the former leader has queued again."""
+    await election.put(b"a")
+    await election.put(b"b")
+    await election.start()
+    await election.heard()
+    puts = [(b"a", value, await election.put(b"a", value)) for value in (b"1", b"1", b"2")]
+    await election.delete(b"a")
+    revision = await election.put(b"a", b"waiting")
+    await election.advance()
+    assert [await election.heard() for _ in range(4)] == [*puts, (b"b", b"", revision)]
+
+
+async def test_waiting_candidates_cost_an_observer_nothing(election: Observed) -> None:
+    """Their changes cause neither a response nor a read."""
+    await election.put(b"a")
+    await election.start()
+    await election.heard()
+    election.resume()
+    await election.put(b"b")
+    await election.put(b"b", b"changed")
+    await election.delete(b"b")
+    revision = await election.put(b"a", b"1")
+    assert (await election.heard(), election.reads) == ((b"a", b"1", revision), 1)
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+async def test_an_observer_continues_after_a_compaction(
+    election: Observed, grpc: Grpc, has_changed: bool
+) -> None:
+    """It gets the current leader, unless it has that version already."""
+    await election.put(b"a")
+    await election.start()
+    await election.heard()
+    await election.put(b"a", b"1")
+    await election.advance()
+    await election.heard()
+    await election.put(b"a" if has_changed else b"b", b"2")
+    revision = await election.put(b"b")
+    await grpc.call(f"{KV}Compact", revision=revision)
+    await election.advance()
+    assert election.reads == 2
+    if has_changed:
+        assert await election.heard() == (b"a", b"2", revision)
+    election.resume()
+    revision = await election.put(b"a", b"3")
+    assert await election.heard() == (b"a", b"3", revision)
+
+
+async def test_the_watches_of_an_observer_are_authorized(
+    election: Observed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A refused watch ends the call."""
+
+    def refuse(*args: object) -> None:
+        raise PermissionDenied("permission denied")
+
+    await election.start()
+    monkeypatch.setattr(recipes, "authorize", refuse)
+    election.resume()
+    with pytest.raises(Refused, match="permission denied"):
+        await election.heard()

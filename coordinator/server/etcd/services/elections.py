@@ -20,7 +20,7 @@ from coordinator.server.etcd.errors import (
 from coordinator.server.etcd.messages import translate
 from coordinator.server.etcd.services.recipes import Recipe, created_at
 from coordinator.server.etcd.services.service import EtcdService
-from coordinator_sdk.protocol.kv import Delete, KeyValue, Put, Txn, TxnResult, Watch
+from coordinator_sdk.protocol.kv import Delete, EventType, KeyValue, Put, Txn, TxnResult, Watch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,6 +89,7 @@ class _Observation(AuthorizedCall):
         super().__init__(elections.shared.serving, call)
         self._elections = elections
         self._recipe: Recipe | None = None
+        self._last_sent: KeyValue | None = None
 
     def received(self, message: Message) -> None:
         """Start to observe."""
@@ -103,27 +104,36 @@ class _Observation(AuthorizedCall):
         yield
 
     async def _observe(self, recipe: Recipe) -> None:
-        """Send each leader and each value that it proclaims, until the call ends."""
-        elections, call = self._elections, self.call
-        sent_revision = 0
+        """Send each leader and each value that it proclaims, until the call ends.
+
+        The leader is read at the start, and whenever the history does not tell who leads. It is
+        sent with the revision of that read, so one that came and went before is skipped. Nothing
+        is sent while there is no leader.
+        """
         while True:
             leader, revision = await recipe.owner()
             if leader is None:
-                await recipe.next_events(
-                    Watch(recipe.prefix, recipe.end, revision + 1, no_delete=True)
-                )
-                continue
-            if leader.mod_revision > sent_revision:
-                call.send(elections.leader_payload(leader, revision))
-                sent_revision = leader.mod_revision
-            at = revision + 1
-            is_gone = False
-            while not is_gone:
-                events = await recipe.next_events(Watch(leader.key, start_revision=at))
-                is_gone = not events or any(event.type for event in events)
-                for event in events:
-                    at = event.kv.mod_revision + 1
-                    if event.type:  # A deletion; a put is 0.
-                        break
-                    call.send(elections.leader_payload(event.kv, event.kv.mod_revision))
-                    sent_revision = event.kv.mod_revision
+                candidates = Watch(recipe.prefix, recipe.end, start_revision=revision + 1)
+                await recipe.next_events(candidates)
+            else:
+                self._send(leader, revision)
+                await self._relay_puts(recipe, leader.key, revision)
+
+    async def _relay_puts(self, recipe: Recipe, key: bytes, after: int) -> None:
+        """Send every later put of a key, until it is deleted or the needed history is compacted.
+
+        Each has its own revision in the header. Waiting candidates are not watched.
+        """
+        while events := await recipe.next_events(Watch(key, start_revision=after + 1)):
+            for event in events:
+                if event.type == EventType.DELETE:
+                    return
+                after = event.kv.mod_revision
+                self._send(event.kv, after)
+
+    def _send(self, leader: KeyValue, revision: int) -> None:
+        """Send a version of a leader's key, unless the client has it, as after a compaction."""
+        # Revisions can't decide this: a successor's key may be older than the last one sent.
+        if leader != self._last_sent:
+            self._last_sent = leader
+            self.call.send(self._elections.leader_payload(leader, revision))
