@@ -1,16 +1,21 @@
-"""Is a history linearizable? The search of Wing and Gong with Lowe's memory, register by register.
+"""Is a history linearizable?
 
 A history is a list of operations on registers, each with the moment it was called and the moment
 it returned. It is linearizable if every operation can be given one instant in between, at which it
 happened at once, such that all of them in that order are what one register would have answered.
 
 Operations whose outcome nobody knows may have happened at any moment after the call, or never.
+
+Registers are checked separately, following Herlihy and Wing, "Linearizability: a correctness
+condition for concurrent objects" (1990). Placing a write only when a return demands it is the
+just-in-time idea of Lowe, "Testing for linearizability" (2017).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 PUT, GET, DELETE, SWAP = "put", "get", "delete", "swap"
 FOREVER = float("inf")
@@ -47,6 +52,16 @@ class Operation:
     def is_known(self) -> bool:
         """Whether the outcome is known."""
         return self.returned != FOREVER
+
+    @property
+    def is_overwrite(self) -> bool:
+        """Whether it writes regardless of what the register holds."""
+        return self.kind in (PUT, DELETE)
+
+    @property
+    def only_reads(self) -> bool:
+        """Whether it is a get, or a swap that is known to have failed."""
+        return self.kind == GET or (self.kind == SWAP and self.is_known and not self.succeeded)
 
     def __str__(self) -> str:
         what = {
@@ -93,9 +108,21 @@ def violations(history: Iterable[Operation]) -> list[Violation]:
 
 
 def check_register(operations: list[Operation]) -> list[Operation] | None:
-    """Look for an order; return None if there is one, else the operations where it gets stuck."""
-    search = _Search(*simplified(operations))
-    return None if search.succeeds() else search.stuck
+    """Look for an order; return None if there is one, else the operations where it gets stuck.
+
+    One operation precedes another only if it returned strictly before the other was called.
+
+    The report is ordered by call. It has the first operation to return that no order explains,
+    those that returned just before it, and some that were open at that moment.
+    """
+    bounded, unseen = simplified(operations)
+    by_return = sorted(bounded, key=lambda one: (one.returned, one.called))
+    stuck = _Sweep(by_return, unseen).first_unexplained()
+    if stuck is None:
+        return None
+    returned = by_return[: stuck + 1][-SHOWN_MAX:]
+    still_open = [one for one in by_return[stuck + 1 :] if one.called <= by_return[stuck].returned]
+    return sorted(returned + still_open[: SHOWN_MAX // 2], key=lambda one: one.called)
 
 
 def simplified(operations: list[Operation]) -> tuple[list[Operation], list[Operation]]:
@@ -141,125 +168,200 @@ def step(state: Value, operation: Operation) -> tuple[bool, Value]:
     return not operation.is_known or does_swap == operation.succeeded, after
 
 
-class _Entry:
-    """A call or a return, in a list from which both can be taken and put back."""
-
-    __slots__ = ("after", "before", "id", "returning")
-
-    def __init__(self, id: int, returning: _Entry | None) -> None:
-        self.id = id
-        self.returning = returning
-        """The return that belongs to this call; None for a return."""
-        self.before: _Entry | None = None
-        self.after: _Entry | None = None
-
-
-class _Search:
-    """Depth first: let one of the pending operations happen, and take it back if that fails.
+class _Order(NamedTuple):
+    """What matters later about one order that explains all returns so far.
 
     Attributes:
-        stuck: The operations that were pending where the search got furthest.
+        value: What the register holds at its end.
+        placed: The numbers of the open operations that it contains.
+        overwritten_at: The moment of its last overwrite.
+        unseen_used: How many unseen puts it contains; once called, they are interchangeable.
+    """
+
+    value: Value = None
+    placed: frozenset[int] = frozenset()
+    overwritten_at: float = -FOREVER
+    unseen_used: int = 0
+
+
+class _Sweep:
+    """One pass over a register's history, which carries along the orders that are still possible.
+
+    An order consists of *runs*: an overwrite, and the swaps and reads up to the next one. A whole
+    run can be inserted just before an overwrite without affecting any other result. So concurrent
+    overwrites need not be permuted. A run is left out until one of its operations returns, and is
+    then either appended, or inserted before the last overwrite. Reads change nothing, so they are
+    placed as soon as they fit.
+
+    The time is linear in the length of the history, but can be exponential in the number of open
+    writes. Unknown writes stay open unless `simplified` applies, so write distinct values.
+
+    Args:
+        operations: Sorted by return. An operation's *number* is its position here.
+        unseen: The unseen writes of `simplified`.
     """
 
     def __init__(self, operations: list[Operation], unseen: list[Operation]) -> None:
+        self._operations = operations
+        self._open_reads: set[int] = set()
+        self._open_overwrites: set[int] = set()
+        self._open_swaps: dict[Value, set[int]] = {}
+        """The swaps that may write, by the value that they expect."""
         unseen = sorted(unseen, key=lambda one: one.called)
         self._unseen_puts = [one for one in unseen if one.kind == PUT]
         self._unseen_swaps = {one.expected: one for one in reversed(unseen) if one.kind == SWAP}
-        self._operations = sorted(operations, key=lambda one: (one.called, one.returned))
-        self._head = _Entry(-1, None)
-        self.stuck: list[Operation] = []
-        self._link()
+        """The earliest one for each expected value."""
 
-    def _link(self) -> None:
-        events: list[tuple[float, int, int, _Entry]] = []
-        for id, operation in enumerate(self._operations):
-            returning = _Entry(id, None)
-            # At one and the same moment calls come first: then the two are concurrent.
-            events.append((operation.called, 0, id, _Entry(id, returning)))
-            events.append((operation.returned, 1, id, returning))
-        last = self._head
-        for *_, entry in sorted(events, key=lambda event: event[:3]):
-            entry.before, last.after = last, entry
-            last = entry
+    def first_unexplained(self) -> int | None:
+        """Return the number of the first operation whose return leaves no order, if any."""
+        calls = [(one.called, False, n) for n, one in enumerate(self._operations)]
+        returns = [
+            (one.returned, True, n) for n, one in enumerate(self._operations) if one.is_known
+        ]
+        orders = [_Order()]
+        for _, is_return, number in sorted(calls + returns):
+            orders = self._return(orders, number) if is_return else self._call(orders, number)
+            if not orders:
+                return number
+        return None
 
-    def succeeds(self) -> bool:
-        """Tell whether there is an order."""
-        state: Value = None
-        happened = puts_used = 0
-        seen: set[tuple[int, Value, int]] = set()
-        taken: list[tuple[_Entry, Value, int]] = []
-        furthest = -1
-        entry = self._head.after
-        while entry is not None:
-            if entry.returning is not None:
-                fits, after = step(state, self._operations[entry.id])
-                used = puts_used
-                if not fits and (write := self._reason_for_failure(entry, state, puts_used)):
-                    fits, after, used = True, write.value, puts_used + (write.kind == PUT)
-                known = (happened | 1 << entry.id, after, used)
-                if fits and known not in seen:
-                    seen.add(known)
-                    taken.append((entry, state, puts_used))
-                    happened, state, puts_used = known
-                    _lift(entry)
-                    entry = self._head.after
-                    continue
-                entry = entry.after
+    def _open_like(self, one: Operation) -> set[int]:
+        if one.only_reads:
+            return self._open_reads
+        if one.is_overwrite:
+            return self._open_overwrites
+        return self._open_swaps.setdefault(one.expected, set())
+
+    def _call(self, orders: list[_Order], number: int) -> list[_Order]:
+        one = self._operations[number]
+        self._open_like(one).add(number)
+        if not one.only_reads:
+            return orders
+        return [
+            order._replace(placed=order.placed | {number}) if step(order.value, one)[0] else order
+            for order in orders
+        ]
+
+    def _return(self, orders: list[_Order], number: int) -> list[_Order]:
+        extended: set[_Order] = set()
+        for order in orders:
+            if number in order.placed:
+                extended.add(order)
+            else:
+                extended.update(self._appended(order, number))
+                extended.update(self._inserted(order, number))
+                extended.update(self._after_unseen_write(order, number))
+        self._open_like(self._operations[number]).remove(number)
+        return self._best(order._replace(placed=order.placed - {number}) for order in extended)
+
+    # The ways to place an operation that returns.
+
+    def _appended(self, order: _Order, number: int) -> Iterator[_Order]:
+        """Continue the last run up to the operation, or end that run and start another."""
+        now = self._operations[number].returned
+        for continued in self._with_swaps(order, now, until=number):
+            if number in continued.placed:
+                yield continued
+            else:
+                overwritten = continued._replace(overwritten_at=now)
+                yield from self._with_run(overwritten, number, until=number)
+
+    def _inserted(self, order: _Order, number: int) -> Iterator[_Order]:
+        """Insert a whole run with the operation just before the last overwrite."""
+        if self._operations[number].called <= order.overwritten_at:
+            for extended in self._with_run(order, number, until=None):
+                yield extended._replace(value=order.value)
+
+    def _after_unseen_write(self, order: _Order, number: int) -> Iterator[_Order]:
+        """Append an unseen write as the reason why a swap failed."""
+        one = self._operations[number]
+        if one.kind != SWAP or one.succeeded:
+            return
+        now, used = one.returned, order.unseen_used
+        # Values are distinct if there are unseen writes, so this swap cannot apply a second time.
+        swap = self._unseen_swaps.get(order.value)
+        if swap is not None and swap.called <= now:
+            yield self._with_reads(order._replace(value=swap.value), now)
+        if used < len(self._unseen_puts) and (put := self._unseen_puts[used]).called <= now:
+            yield self._with_reads(_Order(put.value, order.placed, now, used + 1), now)
+
+    # Extending an order with the open operations that were called up to a moment.
+
+    def _with_run(self, order: _Order, number: int, until: int | None) -> Iterator[_Order]:
+        """Yield the order with each new run, at ``overwritten_at``, that contains an operation."""
+        one, moment = self._operations[number], order.overwritten_at
+        starts = {number} if one.is_overwrite else self._open_overwrites
+        for start, value in self._choices(order, starts, moment):
+            if step(value, one)[0] or self._open_swaps.get(value):
+                started = self._with_write(order, start, value, moment)
+                for extended in self._with_swaps(started, moment, until):
+                    if number in extended.placed:
+                        yield extended
+
+    def _with_swaps(self, order: _Order, moment: float, until: int | None) -> set[_Order]:
+        """Return the order as it is and with each chain of swaps, stopping at ``until``."""
+        reached, stack = {order}, [order]
+        while stack:
+            last = stack.pop()
+            swaps = self._open_swaps.get(last.value)
+            if not swaps or until in last.placed:
                 continue
-            # This operation has returned, and did not happen yet: something before was wrong.
-            if len(taken) > furthest:
-                furthest = len(taken)
-                self.stuck = self._around(entry.id, taken)
-            if not taken:
-                return False
-            entry, state, puts_used = taken.pop()
-            happened &= ~(1 << entry.id)
-            _unlift(entry)
-            entry = entry.after
-        return True
+            for swap, value in self._choices(last, swaps, moment):
+                extended = self._with_write(last, swap, value, moment)
+                if extended not in reached:
+                    reached.add(extended)
+                    stack.append(extended)
+        return reached
 
-    def _reason_for_failure(self, entry: _Entry, state: Value, puts_used: int) -> Operation | None:
-        """Return an unseen write that can happen just before a failed swap, and make it fail.
+    def _choices(self, order: _Order, writes: set[int], moment: float) -> list[tuple[int, Value]]:
+        """List the writes that can come next, with the value after each.
 
-        An unseen swap is preferred, as no state recurs. The puts are alike, so they go in order.
+        Of writes that are alike in their value and in whether they could be inserted instead, only
+        the first to return is worth trying.
         """
-        operation = self._operations[entry.id]
-        if operation.kind != SWAP or operation.succeeded:
-            return None
-        while entry.returning is not None:
-            assert entry.after is not None
-            entry = entry.after
-        latest = self._operations[entry.id].returned
-        writes = [self._unseen_swaps.get(state), *self._unseen_puts[puts_used : puts_used + 1]]
-        return next((one for one in writes if one is not None and one.called <= latest), None)
+        first: dict[tuple[Value, bool], int] = {}
+        for number in sorted(writes - order.placed):
+            one = self._operations[number]
+            if one.called <= moment:
+                _, value = step(order.value, one)
+                first.setdefault((value, one.called <= order.overwritten_at), number)
+        return [(number, value) for (value, _), number in first.items()]
 
-    def _around(self, id: int, taken: list[tuple[_Entry, Value, int]]) -> list[Operation]:
-        late = self._operations[id]
-        recent = {entry.id for entry, *_ in taken[-SHOWN_MAX // 2 :]}
-        pending = {
+    def _with_write(self, order: _Order, number: int, value: Value, moment: float) -> _Order:
+        return self._with_reads(order._replace(value=value, placed=order.placed | {number}), moment)
+
+    def _with_reads(self, order: _Order, moment: float) -> _Order:
+        fitting = {
             number
-            for number, one in enumerate(self._operations)
-            if one.called <= late.returned and one.returned >= late.called
+            for number in self._open_reads - order.placed
+            if (one := self._operations[number]).called <= moment and step(order.value, one)[0]
         }
-        shown = sorted(recent | set(sorted(pending)[:SHOWN_MAX]) | {id})
-        return [self._operations[number] for number in shown]
+        return order._replace(placed=order.placed | fitting) if fitting else order
 
+    # Keeping the orders few.
 
-def _lift(entry: _Entry) -> None:
-    returning = entry.returning
-    assert returning is not None
-    for one in (entry, returning):
-        assert one.before is not None
-        one.before.after = one.after
-        if one.after is not None:
-            one.after.before = one.before
+    def _best(self, orders: Iterable[_Order]) -> list[_Order]:
+        """Drop every order that another one can replace."""
+        by_value: dict[Value, list[_Order]] = {}
+        for order in orders:
+            kept = by_value.setdefault(order.value, [])
+            if not any(self._can_replace(other, order) for other in kept):
+                kept[:] = [other for other in kept if not self._can_replace(order, other)]
+                kept.append(order)
+        return [order for kept in by_value.values() for order in kept]
 
+    def _can_replace(self, order: _Order, other: _Order) -> bool:
+        """Tell whether an order can explain every future that another with its value can.
 
-def _unlift(entry: _Entry) -> None:
-    returning = entry.returning
-    assert returning is not None
-    for one in (returning, entry):
-        assert one.before is not None
-        one.before.after = one
-        if one.after is not None:
-            one.after.before = one
+        It must have used up no further write, and may lack only operations that need never happen
+        or that can always be inserted.
+        """
+        if order.overwritten_at < other.overwritten_at or order.unseen_used > other.unseen_used:
+            return False
+        if not order.placed - other.placed <= self._open_reads:
+            return False
+        lacking = (self._operations[number] for number in other.placed - order.placed)
+        return all(
+            not one.is_known or (one.is_overwrite and one.called <= order.overwritten_at)
+            for one in lacking
+        )

@@ -15,6 +15,7 @@ from tests.linearizability.checker import (
     FOREVER,
     GET,
     PUT,
+    SHOWN_MAX,
     SWAP,
     Operation,
     Value,
@@ -259,3 +260,33 @@ def test_long_histories_are_decided(seed: int):
     early, late = known[100], known[-100]
     stale = op(GET, late.returned + 50, late.returned + 51, early.value)
     assert check_register([*history, stale])
+
+
+def test_the_report_has_the_first_unexplained_return():
+    """The report is short and ordered, and has the culprit even if it was called long before."""
+    puts = [op(PUT, 2 * number, 2 * number + 1, b"%d" % number) for number in range(100)]
+    first, second = op(GET, 0, 100, A), op(GET, 180, 181, B)
+    shown = check_register([second, *puts, first])
+    assert shown is not None
+    assert (first in shown, puts[49] in shown, second in shown) == (True, True, False)
+    assert len(shown) <= 1.5 * SHOWN_MAX
+    assert shown == sorted(shown, key=lambda one: one.called)
+
+
+def test_concurrent_writes_are_not_permuted():
+    """Of forty concurrent puts that were all read, any one can be the last, but only one."""
+    history = [op(kind, 0, 1, b"%d" % number) for number in range(40) for kind in (PUT, GET)]
+    history.append(op(GET, 2, 3, b"7"))
+    assert check_register(history) is None
+    assert check_register([*history, op(GET, 2, 3, b"8")])
+
+
+@pytest.mark.parametrize(
+    ("called", "expected", "is_valid"), [(3, A, True), (4, A, False), (0, None, False)]
+)
+def test_an_unseen_swap_explains_a_failure_only_if_it_applies(
+    called: int, expected: Value, is_valid: bool
+):
+    """It must have been called in time, and expect what the register holds."""
+    history = [op(PUT, 0, 1, A), op(SWAP, 2, 3, B, A, succeeded=False)]
+    assert (check_register([*history, op(SWAP, called, FOREVER, C, expected)]) is None) == is_valid
