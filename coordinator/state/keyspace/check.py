@@ -27,7 +27,7 @@ from coordinator_sdk.protocol.kv import (
 )
 
 from . import refusals
-from .key_ranges import KeyRanges
+from .conflicts import conflicting_field
 from .records import SPACES
 
 OPS_MAX: Final = 128
@@ -37,7 +37,6 @@ GUARD_NAME_MAX: Final = 256
 """Limit on the characters of each name in a guard; no grant has a longer one."""
 
 _Op = Put | Range | Delete | Txn
-_Interval = tuple[bytes, bytes]
 
 _ORDERS: Final = frozenset(map(int, SortOrder))
 _TARGETS: Final = frozenset(map(int, SortTarget))
@@ -64,8 +63,8 @@ def check(op: _Op, ops_max: int = OPS_MAX, strict: bool = True) -> None:
         _check_delete(op, "")
     elif type(op) is Txn:
         _check_txn(op, ops_max, strict)
-        _check_writes(op.success, "success")
-        _check_writes(op.failure, "failure")
+        if (field := conflicting_field(op)) is not None:
+            raise InvalidRequest(texts.DUPLICATE_KEY, field=field)
     else:
         raise refusals.key_not_found("")
 
@@ -195,45 +194,6 @@ def _check_compare(compare: Compare, at: str) -> None:
         raise _unknown(at + "target", compare.target)
     if compare.result not in _RESULTS:
         raise _unknown(at + "result", compare.result)
-
-
-def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], KeyRanges]:
-    """Return the keys that a branch puts and the intervals it deletes; reject any overlap.
-
-    As in etcd, the puts of a nested transaction are compared with the deletes of this level and
-    of the nested ones before it, and the puts of this level with all deletes; the two branches
-    of one transaction may put the same key. Recursion is as deep as the nesting, which the limit
-    of operations bounds.
-    """
-    deletes = KeyRanges()
-    for op in branch:
-        if type(op) is Delete:
-            deletes.add(*_interval(op))
-    puts: dict[bytes, None] = {}
-    for number, op in enumerate(branch):
-        if type(op) is not Txn:
-            continue
-        here = f"{at}[{number}]"
-        then_puts, then_deletes = _check_writes(op.success, f"{here}.success")
-        else_puts, else_deletes = _check_writes(op.failure, f"{here}.failure")
-        for key in (*then_puts, *else_puts):
-            if key in puts or key in deletes:
-                raise InvalidRequest(texts.DUPLICATE_KEY, field=here)
-        puts |= then_puts
-        puts |= else_puts
-        deletes.update(then_deletes)
-        deletes.update(else_deletes)
-    for number, op in enumerate(branch):
-        if type(op) is Put:
-            if op.key in puts or op.key in deletes:
-                raise InvalidRequest(texts.DUPLICATE_KEY, field=f"{at}[{number}].key")
-            puts[op.key] = None
-    return puts, deletes
-
-
-def _interval(op: Delete) -> _Interval:
-    # An end of b"\0" ("from key on") makes an interval that contains nothing, as in etcd.
-    return op.key, op.range_end or op.key + b"\0"
 
 
 def _negative(field: str) -> InvalidRequest:

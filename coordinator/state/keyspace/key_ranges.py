@@ -21,11 +21,6 @@ class KeyRanges:
             lower, upper = min(lower, self._lowers[first]), max(upper, self._uppers[end - 1])
         self._lowers[first:end], self._uppers[first:end] = [lower], [upper]
 
-    def update(self, other: KeyRanges) -> None:
-        """Add all ranges of another union."""
-        for lower, upper in zip(other._lowers, other._uppers, strict=True):
-            self.add(lower, upper)
-
     def overlaps(self, lower: bytes, upper: bytes | None) -> bool:
         """Return whether a range, unbounded if ``upper`` is None, contains one of these keys."""
         at = bisect_right(self._uppers, lower)

@@ -67,6 +67,13 @@ REFUSED = [
     (txn(txn(Put(b"k")), txn(failure=[Put(b"k")])), TWICE, "success[1]"),
     (txn(txn(Delete(b"k")), txn(Put(b"k"))), TWICE, "success[1]"),
     (txn(failure=[Put(b"k"), Put(b"k")]), TWICE, "failure[1].key"),
+    (txn(txn(Put(b"k")), Delete(b"a", b"z")), TWICE, "success[0]"),
+    (txn(txn(Delete(b"k")), txn(Delete(b"k"), failure=[Put(b"k")])), TWICE, "success[1]"),
+    # Of several conflicts: success first, transactions before puts, by position, the inside first.
+    (txn(Put(b"z"), Put(b"z"), failure=[Put(b"a"), Put(b"a")]), TWICE, "success[1].key"),
+    (txn(Put(b"a"), Put(b"a"), txn(Put(b"k")), txn(Put(b"k"))), TWICE, "success[3]"),
+    (txn(Put(b"k"), Put(b"a"), Delete(b"a", b"z")), TWICE, "success[0].key"),
+    (txn(Delete(b"a"), txn(Put(b"a"), Put(b"k"), Put(b"k"))), TWICE, "success[1].success[2].key"),
 ]
 
 ALLOWED = [
