@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.releases.released import FORMATS, Release, unpack
+from tests.releases.released import FORMATS, Release, release_of
 
 
 @pytest.fixture(scope="session", params=sorted(FORMATS), ids="format{}".format)
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+def release(request: pytest.FixtureRequest) -> Release:
     """Each release, by the newest format that it knows."""
-    return unpack(request.param, tmp_path_factory.mktemp("released") / str(request.param))
+    return release_of(request.param)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.marks import VARIANT
 
 ROOT = Path(__file__).resolve().parents[2]
+UNPACKED = ROOT / ".data/releases"
 
 FORMATS = {
     1: "945963c1f07d9cb7178603d01bcd2094a829989c",
@@ -135,3 +137,22 @@ def unpack(format: int, into: Path) -> Release:
     into.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", str(into)], input=packed.stdout, check=True)
     return Release(into, format)
+
+
+def release_of(format: int) -> Release:
+    """Return the release of a format, whose files all tests share and none may change.
+
+    With one folder for each commit, its modules are compiled once, and each test process forks its
+    servers from one preloaded process.
+    """
+    path = UNPACKED / FORMATS[format]
+    if not path.exists():
+        UNPACKED.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=UNPACKED) as scratch:
+            complete = unpack(format, Path(scratch, "release")).path
+            try:
+                complete.rename(path)
+            except OSError:
+                if not path.exists():  # Otherwise another test process was faster.
+                    raise
+    return Release(path, format)

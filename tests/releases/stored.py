@@ -10,7 +10,8 @@ from typing import Any
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.releases.answers import ask, missing
-from tests.releases.released import Release, run, today
+from tests.releases.released import Release, today
+from tests.support.ctl import Ctl
 from tests.support.processes import START_SECONDS
 
 KEYS = "/v1/kv?prefix="
@@ -205,10 +206,7 @@ def open_backup(release: Release, tmp_path: Path) -> None:
 
 def restored(backup: Path, directory: Path, *options: str) -> CoordinatorProcess:
     """Make a data directory of a backup with today's program; gives a server for it."""
-    done = run(
-        *("-m", "coordinator.cli.coordctl", "snapshot", "restore", str(backup)),
-        *("--data-dir", str(directory), *options),
-    )
+    done = Ctl("").run("snapshot", "restore", str(backup), "--data-dir", str(directory), *options)
     assert done.returncode == 0, done.stderr
     return CoordinatorProcess(directory)
 

@@ -9,7 +9,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running
 from tests.agent.process import AgentProcess
 from tests.releases.answers import missing
-from tests.releases.released import FORMATS, unpack
+from tests.releases.released import FORMATS, release_of
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
 def test_the_data_of_the_released_agent_opens_whole(tmp_path: Path) -> None:
     """Registrations, statuses, maintenance and the catalog survive, even without the cluster."""
-    release = unpack(max(FORMATS), tmp_path / "released")
+    release = release_of(max(FORMATS))
     with running() as server:
         with Client(server.url) as client:
             client.services.register_permanent("db", instance="primary", address="127.0.0.1")

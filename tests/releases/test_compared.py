@@ -12,7 +12,7 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator_sdk.protocol.requests import ChangeRequest, tagged_requests
 from tests.releases.answers import missing
-from tests.releases.released import FORMATS, ROOT, Release, run, unpack
+from tests.releases.released import FORMATS, ROOT, Release, release_of, run
 from tests.releases.reworded import reworded
 from tests.releases.sdk_names import Graph, undeclared, vanished
 
@@ -46,12 +46,12 @@ print(values)
 """
 
 
-def test_retries_are_compared_by_the_released_fields(tmp_path: Path) -> None:
+def test_retries_are_compared_by_the_released_fields() -> None:
     """A member distinguishes a retry from a new request by the fields of format 2, even if the
     request has gained more. Otherwise some members would reject a retry during an upgrade while
     others answer it."""
     assert DOMAINS
-    done = unpack(2, tmp_path / "2").run("-c", FIELDS)
+    done = release_of(2).run("-c", FIELDS)
     assert done.returncode == 0, done.stderr
     released = {tag: tuple(fields) for tag, fields in json.loads(done.stdout).items()}
     compared = {}
@@ -61,10 +61,10 @@ def test_retries_are_compared_by_the_released_fields(tmp_path: Path) -> None:
     assert {tag: compared[tag] for tag in released} == released
 
 
-def test_sdk_calls_flags_and_errors_stay_compatible(tmp_path: Path) -> None:
+def test_sdk_calls_flags_and_errors_stay_compatible() -> None:
     """SDK calls accept the arguments of the last release and require no more; structs grow only at
     their ends; flags, settings and errors mean the same."""
-    release = unpack(max(FORMATS), tmp_path / "last")
+    release = release_of(max(FORMATS))
     runs = [release.run(SURFACE), run(SURFACE)]
     assert [one.stderr for one in runs if one.returncode] == []
     before, after = (json.loads(reworded(one.stdout)) for one in runs)
@@ -105,7 +105,7 @@ def test_no_sdk_name_vanishes(release: Release, current_names: Graph) -> None:
     assert vanished(released, current_names) == []
 
 
-def test_new_sdk_names_are_declared(tmp_path: Path) -> None:
+def test_new_sdk_names_are_declared() -> None:
     """A released name stays for good, so none is added by accident. A module's new name is in its
     ``__all__``, and a class's is in the manual; plumbing starts with an underscore. The protocol's
     structs are exempt, because they mirror the server's operations."""
@@ -120,7 +120,7 @@ def test_new_sdk_names_are_declared(tmp_path: Path) -> None:
             return name in documented
         return name in getattr(importlib.import_module(node), "__all__", ())
 
-    released, current = unpack(max(FORMATS), tmp_path / "released").run(SDK_NAMES), run(SDK_NAMES)
+    released, current = release_of(max(FORMATS)).run(SDK_NAMES), run(SDK_NAMES)
     assert (released.stderr, current.stderr) == ("", "")
     assert undeclared(json.loads(released.stdout), json.loads(current.stdout), is_declared) == []
 
@@ -142,9 +142,9 @@ def test_an_undeclared_name_is_found_wherever_it_is_added() -> None:
     ]
 
 
-def test_pickles_of_the_last_release_load(tmp_path: Path) -> None:
+def test_pickles_of_the_last_release_load() -> None:
     """Values keep their type through a pickle, even if their private module has moved."""
-    released = unpack(max(FORMATS), tmp_path / "released").run("-c", PICKLE)
+    released = release_of(max(FORMATS)).run("-c", PICKLE)
     assert released.returncode == 0, released.stderr
     pickled, shown = released.stdout.splitlines()
     loaded = run("-c", "import pickle; print(pickle.loads(bytes.fromhex(input())))", stdin=pickled)

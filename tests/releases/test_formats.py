@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 
 import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.state.machine.machine import Machine
 from coordinator_sdk.protocol.requests import OVERLOOKED
-from tests.releases.released import FORMATS, unpack
+from tests.releases.released import FORMATS, release_of
 
 pytestmark = pytest.mark.process
 
@@ -25,11 +24,11 @@ print(json.dumps({str(kind.__struct_config__.tag): kind.__struct_fields__ for ki
 
 
 @pytest.mark.medium
-def test_nothing_new_has_the_format_of_a_release(tmp_path: Path) -> None:
+def test_nothing_new_has_the_format_of_a_release() -> None:
     """A command or field added after a release needs a later format, unless members may ignore the
     field. Otherwise members of that release would meet it in the log and have to stop."""
     newest = max(FORMATS)
-    done = unpack(newest, tmp_path / "newest").run("-c", COMMANDS)
+    done = release_of(newest).run("-c", COMMANDS)
     assert done.returncode == 0, done.stderr
     released = json.loads(done.stdout)
     machine = Machine(DOMAINS)

@@ -10,7 +10,7 @@ import pytest
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess
-from tests.releases.released import today, unpack
+from tests.releases.released import release_of, today
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
@@ -25,7 +25,7 @@ def test_drains_and_permanent_instances_across_an_upgrade(tmp_path: Path) -> Non
     """A drain never ends maintenance, and after the upgrade it outlasts maintenance."""
     cluster = ClusterProcess(tmp_path / "cluster", 2)
     old, new = cluster.members
-    unpack(5, tmp_path / "released").take(old)
+    release_of(5).take(old)
     drain = "drain", platform.node()
     with cluster, Client(new.url) as client:
         for name in ("a", "b"):

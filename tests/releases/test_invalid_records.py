@@ -7,7 +7,7 @@ import pytest
 from coordinator_sdk import Client
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.releases.released import run, today, unpack
+from tests.releases.released import release_of, run, today
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -35,7 +35,7 @@ async def failures(client):
 @pytest.mark.slow
 async def test_a_schedule_that_stopped_the_release_is_reported_and_can_be_deleted(tmp_path):
     """The member serves, ``coordctl doctor`` names the schedule, and the log has it once."""
-    release = unpack(5, tmp_path / "released")
+    release = release_of(5)
     member = CoordinatorProcess(tmp_path / "data")
     release.take(member)
     try:

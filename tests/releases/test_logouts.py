@@ -12,7 +12,7 @@ import pytest
 from coordinator.wire import features
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.releases.engines import Engine, etcd, postgres
-from tests.releases.released import today, unpack
+from tests.releases.released import release_of, today
 from tests.support.users import COST, PASSWORD
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
@@ -54,7 +54,7 @@ async def test_logouts_are_replicated_from_the_last_upgrade_on(
     """In a mixed cluster a logout counts on its member only, and states stay equal. After the last
     upgrade it counts on all members, also after they were killed. Both releases accept each other's
     tokens, and a logout ends a login that began at the old release."""
-    release = unpack(features.LOGOUTS - 1, tmp_path / "released")
+    release = release_of(features.LOGOUTS - 1)
     options = [f"--password-cost={COST}"]
     async with AsyncExitStack() as stack:
         if engine is None:

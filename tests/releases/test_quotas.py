@@ -12,7 +12,7 @@ from coordinator.storage.state import StateStore
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace, UpgradeNeeded
 from coordinator_sdk.testing import ClusterProcess
-from tests.releases.released import today, unpack
+from tests.releases.released import release_of, today
 from tests.support.usage import counters, recount
 from tests.support.waiting import until
 
@@ -23,7 +23,7 @@ async def test_what_an_earlier_release_stored_is_counted(tmp_path: Path) -> None
     """A member that counts the stored records agrees with one that has followed their changes."""
     cluster = ClusterProcess(tmp_path / "cluster", 2)
     old, new = cluster.members
-    unpack(5, tmp_path / "released").take(old)
+    release_of(5).take(old)
     with cluster:
         async with Client(new.url, namespace="shop") as client:
             for number in range(20):

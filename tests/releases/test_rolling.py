@@ -14,7 +14,7 @@ from coordinator import __version__
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.load import Load
-from tests.releases.released import FORMATS, Release, today, unpack
+from tests.releases.released import FORMATS, Release, release_of, today
 from tests.support.ctl import Ctl
 from tests.support.processes import leader_of
 
@@ -25,8 +25,8 @@ COMMAND = "touch $MEMBER.asked; while test -e $MEMBER.asked; do sleep 0.1; done"
 
 
 @pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    return unpack(max(FORMATS), tmp_path_factory.mktemp("released"))
+def release() -> Release:
+    return release_of(max(FORMATS))
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.releases.answers import ask
 from tests.releases.engines import Engine, etcd, postgres
-from tests.releases.released import FORMATS, today, unpack
+from tests.releases.released import FORMATS, release_of, today
 from tests.releases.stored import check, contents, fill
 from tests.support.marks import VARIANT
 from tests.support.waiting import block_until
@@ -46,7 +46,7 @@ async def test_replicas_of_two_releases_share_a_log(
 ) -> None:
     """Today's replicas serve and continue what a release's wrote, with and without local
     data, and vice versa. If the last upgrade raises the format, the release is then refused."""
-    release = unpack(format, tmp_path / "released")
+    release = release_of(format)
     async with engine(tmp_path, repository) as options:
         one, other = (
             CoordinatorProcess(tmp_path / name, options=[*options, *release.options])

@@ -11,7 +11,7 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import UnknownOperation, UpgradeNeeded
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import ClusterProcess
-from tests.releases.released import unpack
+from tests.releases.released import release_of
 from tests.support.named import named_socket
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
@@ -21,7 +21,7 @@ async def test_an_omitted_limit_is_unchanged_in_a_mixed_cluster(tmp_path: Path) 
     """It stays through a member that ignores `keep`, one that refuses it, and in JSON."""
     cluster = ClusterProcess(tmp_path / "cluster", 2)
     old, new = cluster.members
-    unpack(5, tmp_path / "released").take(old)
+    release_of(5).take(old)
     with cluster:
         async with Client(old.url) as at_old, Client(new.url) as at_new:
             await at_old.topics.create("ledger", max_age=0, max_messages=0, max_bytes=0)
@@ -44,7 +44,7 @@ async def test_retention_rules_are_refused_in_a_mixed_cluster(tmp_path: Path) ->
     """Neither member accepts a rule while one has format 7."""
     cluster = ClusterProcess(tmp_path / "cluster", 2)
     old, new = cluster.members
-    unpack(7, tmp_path / "released").take(old)
+    release_of(7).take(old)
     with cluster:
         async with Client(old.url) as at_old, Client(new.url) as at_new:
             with pytest.raises(UpgradeNeeded):

@@ -9,7 +9,7 @@ import pytest
 from coordinator_sdk.errors import InvalidRequest, UpgradeNeeded
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess
-from tests.releases.released import today, unpack
+from tests.releases.released import release_of, today
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
@@ -20,7 +20,7 @@ def test_the_grant_is_refused_until_the_last_member_is_upgraded(tmp_path: Path) 
     """Both releases refuse it, and the new one says what to do."""
     cluster = ClusterProcess(tmp_path / "cluster", 2)
     old, new = cluster.members
-    unpack(7, tmp_path / "released").take(old)
+    release_of(7).take(old)
     grant = "visitors", "topic:read", "default", "users.{user}"
     with cluster:
         with Client(new.url) as client:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk.testing import CoordinatorProcess, running
-from tests.releases.released import FORMATS, unpack
+from tests.releases.released import FORMATS, release_of
 from tests.support.nodejs import CLIENT, node
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
@@ -39,7 +39,7 @@ def check_program(client: Path, server: CoordinatorProcess) -> set[str]:
 
 def test_either_the_client_or_the_server_may_be_upgraded_first(tmp_path: Path) -> None:
     """A program gets the same results in both cases, and no export or method vanishes."""
-    release = unpack(max(FORMATS), tmp_path / "released")
+    release = release_of(max(FORMATS))
     with running() as server:
         released_names = check_program(release.path / "sdk" / "typescript", server)
     server = CoordinatorProcess(tmp_path / "data")

@@ -9,7 +9,7 @@ import pytest
 from coordinator_sdk import Password
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.releases.released import unpack
+from tests.releases.released import release_of
 from tests.support.users import COST, PASSWORD
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
@@ -29,7 +29,7 @@ asyncio.run(main(*sys.argv[1:]))
 
 
 def test_large_requests_may_follow_the_login(tmp_path: Path) -> None:
-    release = unpack(8, tmp_path / "released")
+    release = release_of(8)
     with CoordinatorProcess(tmp_path / "data", options=[f"--password-cost={COST}"]) as member:
         with Client(member.url) as client:
             client.auth.init(PASSWORD)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from pathlib import Path
 from unittest.mock import patch
 
 import pytest
@@ -13,7 +12,7 @@ from coordinator_sdk import Client, ClusterMismatch, ConnectFailed
 from coordinator_sdk._connection.connect_timeouts import ATTEMPT_SECONDS_MAX, EXTENSION_SECONDS_MAX
 from coordinator_sdk._connection.endpoints import BALANCER_ATTEMPTS_MAX
 from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
-from tests.releases.released import ROOT, unpack
+from tests.releases.released import ROOT, release_of
 from tests.sdk.connection.slow_members import CLIENTS, Member, fleet_loses_its_member, play
 from tests.sdk.model import Cluster
 from tests.simulation.clock import VirtualLoop
@@ -34,13 +33,13 @@ def test_a_fleet_recovers_although_handshakes_queue_up() -> None:
 
 
 @pytest.mark.slow
-def test_the_same_fleet_collapses_if_clients_abandon_slow_attempts(tmp_path: Path) -> None:
+def test_the_same_fleet_collapses_if_clients_abandon_slow_attempts() -> None:
     """The clients of 0.6.0 do, which shows that the scenario is hard enough."""
     program = (
         f"import coordinator, coordinator_sdk, runpy, sys; sys.path.insert(0, {str(ROOT)!r});"
         "runpy.run_module('tests.sdk.connection.slow_members', run_name='__main__')"
     )
-    done = unpack(6, tmp_path / "released").run("-c", program)
+    done = release_of(6).run("-c", program)
     assert done.returncode == 0, done.stderr
     outcome = json.loads(done.stdout)
     assert outcome["connected"] < 2 * CLIENTS / 3
