@@ -1,6 +1,7 @@
 """The code around the Raft core keeps its invariants under rapid, overlapping faults."""
 
 import itertools
+from functools import cache
 
 import pytest
 
@@ -12,16 +13,22 @@ from tests.simulation.run import simulate
 SEARCHED_SEEDS_MAX = 300
 
 
+@cache
+def violations_of(seed: int) -> list[str]:
+    """Return a seed's violations without any mutation, which several tests need."""
+    return simulate(seed, ADVERSARIAL).violations
+
+
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_seed_keeps_the_invariants(seed: int):
-    assert simulate(seed, ADVERSARIAL).violations == []
+    assert violations_of(seed) == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(5, 105, 10))
 def test_further_seeds_keep_the_invariants(first: int):
     for seed in range(first, first + 10):
-        assert simulate(seed, ADVERSARIAL).violations == [], f"seed {seed}"
+        assert violations_of(seed) == [], f"seed {seed}"
 
 
 @pytest.mark.medium
@@ -37,4 +44,4 @@ def test_the_general_checks_detect_a_mutation(name: str):
     """Other seeds are tried only if a change to the product has altered the recorded one's run."""
     found = hunt(name, itertools.islice(seeds_for(name, last_seeds()[name]), SEARCHED_SEEDS_MAX))
     assert found
-    assert simulate(found.seed, ADVERSARIAL).violations == []
+    assert violations_of(found.seed) == []

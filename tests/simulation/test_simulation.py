@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from functools import cache
 
 import pytest
 
@@ -12,6 +13,8 @@ from tests.simulation.run import simulate, size_of
 
 SMOKE_SEEDS = [1, 2, 4, 7]
 MORE_SEEDS = [seed for seed in range(1, 13) if seed not in SMOKE_SEEDS]
+
+simulate_once = cache(simulate)
 
 
 @pytest.mark.medium
@@ -23,7 +26,7 @@ def test_seed_keeps_every_promise(seed: int):
     and lossy networks, and membership changes, every acknowledged change survives and happens once,
     there is one leader per term, logs and states agree, locks are fair and fenced, no lease ends
     early, watches deliver the whole history, reads are linearizable, and all members converge."""
-    result = simulate(seed)
+    result = simulate_once(seed)
     assert result.violations == []
     # What is published in one moment is applied at once.
     assert result.counts["runs of messages"] > 100 or not result.counts["messages"]
@@ -32,7 +35,7 @@ def test_seed_keeps_every_promise(seed: int):
 @pytest.mark.slow
 def test_runs_of_puts_keep_every_promise():
     """Puts that members apply at once keep every promise, with retries and faults meanwhile."""
-    result = simulate(3)
+    result = simulate_once(3)
     assert result.violations == []
     assert result.counts["runs of puts"] > 100
     assert result.counts["batches with grants"] > 10

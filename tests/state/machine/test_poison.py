@@ -21,11 +21,13 @@ BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
 
 
 @pytest.mark.medium
-@pytest.mark.parametrize("examples", [8, pytest.param(40, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "seeds", [range(8), pytest.param(range(8, 40), marks=pytest.mark.slow)], ids=["first", "more"]
+)
 @pytest.mark.parametrize("kind", BODIES, ids=lambda kind: kind.__name__)
-def test_no_command_stops_a_member(kind: type[Struct], examples: int):
+def test_no_command_stops_a_member(kind: type[Struct], seeds: range):
     """Whatever values its fields have, a command is applied or rejected, and the next one works."""
-    for seed in range(examples):
+    for seed in seeds:
         go_on_behind(a_struct(kind, Random(seed)), is_registered=seed % 2 == 0)
 
 
