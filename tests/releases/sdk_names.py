@@ -81,6 +81,10 @@ class Names:
                 if isinstance(node, ast.ClassDef):
                     key = f"{getattr(sys.modules[module], node.name).__module__}:{node.name}"
                     self._definitions[key], self._sources[key] = node, module
+        self._attributes = {key: [*_attributes(node)] for key, node in self._definitions.items()}
+        self._namesakes: dict[str, list[str]] = {}
+        for key, definition in self._definitions.items():
+            self._namesakes.setdefault(definition.name, []).append(key)
 
     def graph(self) -> Graph:
         """Return the graph."""
@@ -124,12 +128,11 @@ class Names:
         arguments = [node for given in _type_arguments(kind) for node in self._classes_of(given)]
         for base in kind.__mro__:
             key = f"{base.__module__}:{base.__name__}"
-            definition = self._definitions.get(key)
-            if definition is not None:
+            if key in self._definitions:
                 for name in vars(base):
                     value = inspect.getattr_static(kind, name, None)
                     members.setdefault(name, set()).update(self._classes_of(value, arguments))
-                for name, text in _attributes(definition):
+                for name, text in self._attributes[key]:
                     members.setdefault(name, set()).update(self._named(text, self._sources[key]))
         if kind.__module__ == SYNC:  # Its methods copy the annotations of the asynchronous ones.
             members = {name: set(map(self._twin, nodes)) for name, nodes in members.items()}
@@ -167,7 +170,7 @@ class Names:
         for name in re.findall(r"\w+", annotation):
             value = vars(sys.modules[module]).get(name)
             if value is None:  # It is imported only for type checkers.
-                namesakes = [node for node in self._definitions if node.endswith(f":{name}")]
+                namesakes = self._namesakes.get(name, [])
                 nodes += sorted(namesakes, key=lambda node: ("._" in node, ".sync:" in node))[:1]
             elif isinstance(value, TypeVar):
                 nodes += arguments
