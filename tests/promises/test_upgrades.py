@@ -13,8 +13,8 @@ from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.testing import ClusterProcess
 from tests.node.running import value
-from tests.releases.released import FORMATS, Release, some_releases_nightly, today, unpack
-from tests.releases.stored import check, contents, fill, open_backup, open_directory
+from tests.releases.released import FORMATS, Release, release_of, some_releases_nightly, today
+from tests.releases.stored import check, contents, fill, open_stored_data
 from tests.releases.upgrade import upgrade_under_load
 from tests.replica.cores import core_of
 from tests.simulation.releases import NEW, two_releases
@@ -73,9 +73,9 @@ def test_three_members_keep_their_writes_through_an_upgrade():
 
 
 @pytest.fixture(scope="module", params=sorted(FORMATS), ids="format{}".format)
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+def release(request: pytest.FixtureRequest) -> Release:
     """Each released version, by the newest format that it knows."""
-    return unpack(request.param, tmp_path_factory.mktemp("released") / str(request.param))
+    return release_of(request.param)
 
 
 @pytest.mark.slow
@@ -92,12 +92,11 @@ async def test_a_rolling_upgrade_loses_nothing(release: Release, tmp_path: Path)
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("opens", [open_directory, open_backup])
 @pytest.mark.guarantee("data-compatibility")
-def test_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_path: Path):
+def test_data_of_earlier_releases_opens_intact(release: Release, tmp_path: Path):
     """The data directory of an earlier release, whose process was killed, opens complete with this
     one, and so does a backup."""
-    opens(release, tmp_path)
+    open_stored_data(release, tmp_path)
 
 
 @pytest.mark.slow
@@ -106,7 +105,7 @@ def test_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_path
 @pytest.mark.guarantee("data-compatibility")
 def test_three_members_open_the_data_of_the_last_release(tmp_path: Path):
     """After all members of the last release were killed, each serves their data with this one."""
-    release = unpack(max(FORMATS), tmp_path / "released")
+    release = release_of(max(FORMATS))
     cluster = ClusterProcess(tmp_path, options=release.options)
     try:
         for member in cluster.members:

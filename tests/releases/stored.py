@@ -140,10 +140,11 @@ def scheduled_backup(server: CoordinatorProcess) -> tuple[str, int]:
     return backup["file"], backup["kept"]
 
 
-def open_directory(release: Release, tmp_path: Path) -> None:
+def open_stored_data(release: Release, tmp_path: Path) -> None:
     """State database, log and history of a released member are all there, whether it was stopped or
     killed. The released program opens the directory again if it knows today's format; otherwise it
-    refuses, and says why. Scheduled backups go on where they were."""
+    refuses, and says why. Scheduled backups go on where they were. A backup that the member made
+    along the way is restored as well."""
     server = CoordinatorProcess(tmp_path / "data", options=release.options)
     if release.format >= 5:
         server.options += ["--backup-dir", str(tmp_path / "backups")]
@@ -151,9 +152,12 @@ def open_directory(release: Release, tmp_path: Path) -> None:
     server.start()
     backup = scheduled_backup(server) if release.format >= 5 else None
     fill(release, server, 0, 200)
+    earlier = ask(server.url, "GET", KEYS)[1]
     server.stop()
     server.start()
-    fill(release, server, 200, 400)
+    fill(release, server, 200, 220)
+    check_backup(release, server, earlier, tmp_path)
+    fill(release, server, 220, 400)
     before = contents(server.url, release)
     server.kill()  # The last entries are in the log alone.
     today(server)
@@ -178,20 +182,16 @@ def open_directory(release: Release, tmp_path: Path) -> None:
     assert f"revision format {FORMAT}, {release.format_refusal}" in server.output()
 
 
-def open_backup(release: Release, tmp_path: Path) -> None:
-    """A backup made by a released member is restored by today's program, and so is the state of an
+def check_backup(
+    release: Release, source: CoordinatorProcess, earlier: dict[str, Any], tmp_path: Path
+) -> None:
+    """A backup made by a released member is restored by today's program, and so are the keys of an
     earlier revision in it."""
-    server = CoordinatorProcess(tmp_path / "data", options=release.options)
-    release.take(server)
     backup = tmp_path / "backup"
-    with server:
-        fill(release, server, 0, 200)
-        earlier = ask(server.url, "GET", KEYS)[1]
-        fill(release, server, 200, 220)
-        before = contents(server.url, release)
-        ctl = ("-m", "coordinator.cli.coordctl", "--endpoints", server.url)
-        done = release.run(*ctl, "snapshot", "save", str(backup))
-        assert done.returncode == 0, done.stderr
+    before = contents(source.url, release)
+    ctl = ("-m", "coordinator.cli.coordctl", "--endpoints", source.url)
+    done = release.run(*ctl, "snapshot", "save", str(backup))
+    assert done.returncode == 0, done.stderr
     with restored(backup, tmp_path / "restored") as server:
         keys = ask(server.url, "GET", KEYS)[1]
         messages = ask(server.url, "GET", MESSAGES)[1]["messages"]
