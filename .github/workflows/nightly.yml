@@ -48,6 +48,7 @@ jobs:
       matrix:
         part:
           - drills
+          - engine-drills
           - fleet
           - availability
           - rehearsal
