@@ -34,13 +34,11 @@ def conflicting_field(txn: Txn) -> str | None:
     return path if path or not txn.failure else _check_branch("failure", txn.failure)[0]
 
 
-def _check_nested(txn: Txn) -> _Findings:
-    """Check each branch separately and combine their writes."""
-    path, keys, deletes = _check_branch("success", txn.success)
-    if path or not txn.failure:
-        return path, keys, deletes
-    path, more_keys, more_deletes = _check_branch("failure", txn.failure)
-    return path, keys + more_keys, deletes + more_deletes
+def _combined(success: _Findings, failure: _Findings) -> _Findings:
+    """Combine the findings of a transaction's branches, which are checked separately."""
+    path, keys, deletes = success
+    other_path, more_keys, more_deletes = failure
+    return path or other_path, keys + more_keys, deletes + more_deletes
 
 
 def _check_branch(name: str, branch: _Branch) -> _Findings:
@@ -54,7 +52,11 @@ def _check_branch(name: str, branch: _Branch) -> _Findings:
         elif type(op) is Delete:
             deletes.append(op)
         elif type(op) is Txn:
-            nested.append(_check_nested(op))
+            # Direct recursion takes one stack frame per level, which allows deep nesting.
+            findings = _check_branch("success", op.success)
+            if op.failure:
+                findings = _combined(findings, _check_branch("failure", op.failure))
+            nested.append(findings)
     if not nested:
         distinct = set(keys)
         if len(distinct) == len(keys) and (

@@ -174,3 +174,12 @@ def test_a_watch_of_an_empty_range_is_refused(op, text) -> None:
 def test_a_watch_may_cover_everything(op) -> None:
     """A watch may have no key, and no end."""
     check.check_watch(op)
+
+
+def test_a_raised_limit_allows_deep_nesting():
+    """A conflict at the bottom is found without exhausting the stack."""
+    txn = Txn(success=[Put(b"a"), Put(b"a")])
+    for _ in range(600):
+        txn = Txn(success=[txn])
+    with pytest.raises(InvalidRequest, match="duplicate key"):
+        check.check(txn, 1000)
