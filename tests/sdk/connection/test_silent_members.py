@@ -219,6 +219,36 @@ def test_writers_keep_their_members_and_leases_while_all_disks_hang(seconds: int
     play(scene)
 
 
+@pytest.mark.parametrize(
+    ("pauses", "ttl"), [((0.8, 0.8, 0.8), 10), ((2, 2, 2), 20), ((0, 60, 0), 20)]
+)
+def test_the_documented_ttls_survive_a_pause_on_slow_disks(pauses: tuple[float, ...], ttl: int):
+    """A client that leaves its member can renew its leases only after a slow commit."""
+
+    async def write(client: Client) -> None:
+        for _ in range(6):
+            await client.kv.put("key", "value")
+
+    async def scene(members: list[Member]) -> None:
+        clients = await asyncio.gather(*(connect(*members[1:]) for _ in range(6)))
+        leases = []
+        for client in clients:
+            leases.append(await client.leases.grant(ttl))
+            await asyncio.sleep(0.55)  # The pause finds each at another point between renewals.
+        for member in members:
+            member.host.disk.congestion = 5
+        writing = asyncio.gather(*map(write, clients))
+        await asyncio.sleep(3)
+        for member, seconds in zip(members, pauses, strict=True):
+            member.host.pause(seconds)
+        await asyncio.gather(writing, asyncio.sleep(ttl))
+        states = [lease.state for lease in leases]
+        await asyncio.gather(*(client.close() for client in clients))
+        assert states == ["connected"] * len(clients)
+
+    play(scene)
+
+
 @pytest.mark.parametrize("fault", ["older member", "no renewals"])
 def test_a_slow_call_moves_a_holder_unless_its_member_is_known_to_serve(fault: str):
     async def scene(members: list[Member]) -> None:
