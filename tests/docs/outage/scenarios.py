@@ -77,7 +77,7 @@ def other_protocols(site: Site) -> Iterator[None]:
     """Shell scripts, a plain WebSocket client, and gRPC."""
     site.start("bash", site.copy("howto/other-languages", "register.sh"))
     script = site.start("bash", site.copy("howto/other-languages", "subscribe.sh"))
-    subscriber = site.printed("protocol", "subscriber.py")
+    subscriber = site.printed("reference/subscriptions", "subscriber.py")
     port = free_port()
     site.registered("payments", port, site.copy("howto/call-by-name", "payments.py"), str(port))
     site.lists("payments")
