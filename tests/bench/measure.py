@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 import psutil
 
+from coordinator.storage.files import DiskFiles
 from tests.bench.meter import METER
 
 Figures = dict[str, float]
@@ -121,7 +122,8 @@ async def separate_locks(make: Callable[[str], Lock], callers: int, seconds: flo
 
 
 def disk_sync(directory: Path) -> Figures:
-    """Measure a small write and fdatasync in a directory, as the log does them."""
+    """Measure a small write and sync in a directory, as the log does them."""
+    files = DiskFiles()
     path = directory / "sync-probe"
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     taken: list[float] = []
@@ -132,7 +134,7 @@ def disk_sync(directory: Path) -> Figures:
         for number in range(SYNCS):
             began = time.perf_counter()
             os.pwrite(descriptor, data, number * SYNC_BYTES)
-            os.fdatasync(descriptor)
+            files.sync_data(descriptor)
             taken.append(time.perf_counter() - began)
     finally:
         os.close(descriptor)
