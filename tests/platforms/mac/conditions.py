@@ -19,6 +19,12 @@ def has_address(address: str) -> bool:
     return True
 
 
+def ephemeral_port() -> int:
+    """Return a port that the system has chosen."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return int(server.getsockname()[1])
+
+
 if __name__ == "__main__":
     temporary = Path(tempfile.gettempdir())
     conditions = {
@@ -30,6 +36,7 @@ if __name__ == "__main__":
         "no calls of Linux": not hasattr(os, "fdatasync"),
         "the branches for macOS": sys.platform == "darwin",
         "one loopback address": has_address("127.0.0.1") and not has_address("127.0.0.2"),
+        "high ephemeral ports": all(ephemeral_port() >= 49_152 for _ in range(30)),
         "a linked temporary folder": temporary.resolve() != temporary,
         "a long temporary path": len(str(temporary.resolve())) >= 60,
         "256 open files": resource.getrlimit(resource.RLIMIT_NOFILE)[0] == 256,

@@ -14,6 +14,8 @@ if [ -z "$(ip link show lo up)" ]; then
     ip link set lo up
     ip address delete 127.0.0.1/8 dev lo
     ip address add 127.0.0.1/32 dev lo
+    # Without /proc, free_port assumes the ephemeral ports of RFC 6335, which macOS uses.
+    echo "49152 65535" >/proc/sys/net/ipv4/ip_local_port_range
 fi
 
 # /dev/fd, ps and psutil work on a Mac, so they get a process table at another path.
