@@ -10,6 +10,7 @@ import pytest
 from coordinator_sdk import Client, Instance
 from coordinator_sdk._base.arguments import to_seconds
 from coordinator_sdk.probes import Http
+from tests.support.listeners import listening
 from tests.support.processes import leader_of, running, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
@@ -22,7 +23,6 @@ async def test_the_next_leader_continues_the_probes(tmp_path: Path) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 %s\r\ncontent-length: 0\r\n\r\n" % status[0])
-        writer.close()
 
     async def until_status(wanted: str) -> None:
         async for instances in watch:
@@ -33,11 +33,10 @@ async def test_the_next_leader_continues_the_probes(tmp_path: Path) -> None:
         return await client.services.discover("legacy", statuses=["*"], serializable=True)
 
     async with (
-        await asyncio.start_server(serve, "127.0.0.1", 0) as server,
+        listening(serve) as port,
         running(tmp_path, options=("--probe-networks", "127.0.0.0/8")) as cluster,
         Client(cluster.url) as client,
     ):
-        port = server.sockets[0].getsockname()[1]
         probe = Http("/", every=1, failures=2)
         place = client.services.register("legacy", address="127.0.0.1", port=port, probe=probe)
         async with place, client.services.watch("legacy", statuses=["*"]) as watch:

@@ -20,6 +20,7 @@ from coordinator.node.membership.initial_cluster import InitialCluster
 from coordinator_sdk.testing import ClusterProcess
 from coordinator_sdk.trust import dialling_context
 from tests.support import production
+from tests.support.listeners import close_listener
 
 TOKEN = "coordinator"
 """The cluster token that a member has unless it is told another."""
@@ -77,7 +78,7 @@ class Network:
 
     async def __aexit__(self, *exc: object) -> None:
         for server in self._servers:
-            server.close()
+            await close_listener(server)
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -12,6 +12,8 @@ from contextlib import contextmanager, suppress
 from typing import Self
 from urllib.parse import urlsplit
 
+from tests.support.listeners import close_listener
+
 HOST = "127.0.0.1"
 CHUNK_BYTES = 65_536
 
@@ -73,7 +75,7 @@ class Proxy:
         """Break all connections, and refuse new ones."""
         server, self._server = self._server, None
         if server is not None:
-            server.close()
+            await close_listener(server)
         self.thaw()
         while self._tasks:
             self.cut()

@@ -15,6 +15,7 @@ from coordinator.domains.services.dialing import Dialer
 from coordinator.domains.services.networks import Networks
 from coordinator_sdk.protocol.services import Instance, Probe, ProbeOptions
 from tests.support.certificates import Authority
+from tests.support.listeners import close_listener
 from tests.support.member import running
 from tests.support.platforms import require_address
 
@@ -52,6 +53,7 @@ async def site(
     made.port = server.sockets[0].getsockname()[1]
     async with server:
         yield made
+        await close_listener(server)
 
 
 async def ask(

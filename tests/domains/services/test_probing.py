@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import closing
 from typing import Any
 
 import pytest
@@ -16,6 +15,7 @@ from coordinator.domains.services.probing import Prober
 from coordinator_sdk import Client, InvalidRequest, UpgradeNeeded
 from coordinator_sdk.probes import Grpc, Http, Https, Tcp
 from coordinator_sdk.protocol.services import PROBE_OPTIONS, PROBING, Instance
+from tests.support.listeners import listening
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
@@ -47,21 +47,20 @@ async def test_a_flapping_probe_stays_critical_until_it_has_enough_successes(
     left, seen = script.copy(), list[str]()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with closing(writer):  # A probe may still be in flight when the client closes.
-            status = b"401"
-            if b"x-key: s3cret-new" in await reader.readuntil(b"\r\n\r\n"):
-                seen.append((await client.services.discover("flap", statuses=["*"]))[0].status)
-                status = left.pop(0) if left else b"200"
-            writer.write(b"HTTP/1.1 %s X\r\ncontent-length: 0\r\n\r\n" % status)
+        status = b"401"
+        if b"x-key: s3cret-new" in await reader.readuntil(b"\r\n\r\n"):
+            seen.append((await client.services.discover("flap", statuses=["*"]))[0].status)
+            status = left.pop(0) if left else b"200"
+        writer.write(b"HTTP/1.1 %s X\r\ncontent-length: 0\r\n\r\n" % status)
 
     session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     path = "/v1/services/flap/instances"
-    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+    async with listening(serve) as port:
         body = {
             "session": session,
             "instance": "a",
             "address": "127.0.0.1",
-            "port": server.sockets[0].getsockname()[1],
+            "port": port,
             "status": "critical",
             "probe": {"kind": "http", "target": "/", "every_ms": 60_000, "failures": 1},
         }
@@ -85,12 +84,11 @@ async def test_only_changes_of_a_probe_result_are_reported(member: Running, clie
         await reader.readuntil(b"\r\n\r\n")
         asked[0] += 1
         writer.write(b"HTTP/1.1 %s\r\ncontent-length: 7\r\n\r\nno disk" % statuses[-1])
-        writer.close()
 
-    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+    async with listening(serve) as port:
         place: dict[str, Any] = {
             "address": "127.0.0.1",
-            "port": server.sockets[0].getsockname()[1],
+            "port": port,
             "probe": Http("/healthz", every=60, failures=2),
         }
         async with (

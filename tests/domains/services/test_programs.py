@@ -18,6 +18,7 @@ from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client, InvalidRequest, NotFound, Registration, SessionNotFound
 from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegisterResult
 from coordinator_sdk.web import ServedPort
+from tests.support.listeners import listening
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
@@ -113,9 +114,7 @@ async def test_a_new_worker_of_a_drained_server_stays_drained(
     client: Client, other: Client
 ) -> None:
     """Workers that serve the same listening socket share its drain."""
-    server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
-    port = server.sockets[0].getsockname()[1]
-    async with server, ServedPort(client, "shop", port, instance="one") as first:
+    async with listening() as port, ServedPort(client, "shop", port, instance="one") as first:
         await until(lambda: first.registration is not None)
         await client.services.set_status("shop", "one", "draining")
         async with ServedPort(other, "shop", port, instance="one") as second:
@@ -278,8 +277,8 @@ async def test_the_defaults_of_a_registration(member: Running, client: Client) -
         assert sources is not None
         return sources.incarnation
 
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        port = listening.getsockname()[1]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
         async with (
             client.services.register("plain", instance="a", address="127.0.0.1", port=port),
             client.services.register("plain", instance="b", address="127.0.0.1", port=port),

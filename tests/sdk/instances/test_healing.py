@@ -10,6 +10,7 @@ import pytest
 from coordinator_sdk import Client, ClusterMismatch, sync
 from coordinator_sdk.testing import running
 from coordinator_sdk.web import ServedPort
+from tests.support.listeners import listening
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -17,13 +18,11 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 async def test_services_return_to_an_empty_cluster_but_locks_do_not() -> None:
     """Registrations move with their changes, and end with their client."""
-    listener = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
-    port = listener.sockets[0].getsockname()[1]
     with running() as server, ExitStack() as stack:
         blocking = stack.enter_context(sync.Client(server.url))
         other = blocking.services.register("orders", instance="sync")
         async with (
-            listener,
+            listening() as port,
             Client(server.url) as client,
             ServedPort(client, "orders", port, instance="port") as served,
         ):

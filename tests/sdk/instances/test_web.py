@@ -36,6 +36,7 @@ from coordinator_sdk.web import ServedPort, coordinated
 from coordinator_sdk.web import _served_port as served_port
 from coordinator_sdk.web._served_port import is_open, normalize_address, own_address
 from coordinator_sdk.web._stop_signal import HeldSignal
+from tests.support.listeners import listening
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -66,18 +67,6 @@ def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine the cluster has more time to take in the end of an application."""
     for name in ("LEAVE_SECONDS", "REGISTERING_SECONDS"):
         monkeypatch.setattr(served_port, name, 60.0)
-
-
-@contextlib.asynccontextmanager
-async def listening() -> AsyncIterator[int]:
-    """Serve connections on a free port; gives the port."""
-
-    async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.close()
-
-    server = await asyncio.start_server(hang_up, "127.0.0.1", free_port())
-    async with server:
-        yield server.sockets[0].getsockname()[1]
 
 
 async def instances(client: Client, service: str, *statuses: str) -> list[Instance]:
@@ -131,7 +120,7 @@ async def test_a_closed_port_is_out_of_traffic_until_it_opens_again(client: Clie
 
     async with ServedPort(client, "reopened", port):
         for _ in range(2):
-            async with await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", port):
+            async with listening(port=port):
                 await until_status("passing", "")
             await until_status("critical", f"port {port} accepts no connections")
 
