@@ -5,7 +5,7 @@ empty data directory cannot either: it may be new, or have replaced one that was
 asks the others, and waits for as long as their answers leave any doubt.
 
 A listed member creates the cluster if all other listed members report having no data. A member that
-was added but has never run joins; a voter first waits for all other voters to respond. A member
+was added but has never run joins; a voter first waits for other voters to confirm that. A member
 waits if it has not been added, if it has run before and lost its data, or if too few members
 respond.
 """
@@ -28,6 +28,7 @@ from coordinator.node.membership.bootstrap import (
     own_peer_urls,
     parse_initial_cluster,
 )
+from coordinator.raft import is_majority
 from coordinator.wire.peer_description import FORMAT, PeerDescription, encode_description
 
 if TYPE_CHECKING:
@@ -174,8 +175,10 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
     """Return the origin with which to join a cluster, or the reason to wait.
 
     A member may only take an id that has never run, because it would have forgotten that id's votes
-    and entries. A voter needs every other voter's answer for that: one that lags behind may not
-    know that the id has run, and would form a majority with it.
+    and entries. One answer is not enough for a voter: a member that lags behind may not know that
+    the id has run, and would form a majority with it. So either all other voters must answer, or a
+    majority of the voters must list the id as new. Such a majority overlaps any that has stored the
+    id's first start, and it is also what the leader requires before it adds a voter.
 
     Args:
         own: This member's peer URLs.
@@ -219,9 +222,15 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
         and member.member != record.member
         and answers.keys().isdisjoint(member.peer_urls)
     ]
-    if silent and not record.is_learner:
-        return f"all voters must confirm that this voter is new; no answer from {', '.join(silent)}"
+    confirming = {each.member for member, each in unused if member.has_started is False}
+    is_confirmed = all(is_majority(confirming, _voters(each)) for each in descriptions)
+    if silent and not record.is_learner and not is_confirmed:
+        return f"too few voters confirm that this voter is new; no answer from {', '.join(silent)}"
     return joiner(own, answer)
+
+
+def _voters(answer: PeerDescription) -> set[int]:
+    return {member.member for member in answer.members if not member.is_learner}
 
 
 def _sign_of_older_cluster(empty: EmptyMember, origin: Origin) -> str:

@@ -91,7 +91,11 @@ def parse_initial_cluster(config: Config) -> InitialCluster:
         ConfigError: It is malformed.
     """
     try:
-        return InitialCluster.parse(config.initial_cluster, config.initial_cluster_token)
+        return InitialCluster.parse(
+            config.initial_cluster,
+            config.initial_cluster_token,
+            allows_unnamed=config.initial_cluster_state == "existing",
+        )
     except ValueError as error:
         raise ConfigError([f"--initial-cluster {config.initial_cluster}: {error}"]) from None
 
@@ -235,8 +239,8 @@ async def join(
         tries_max: Rounds before giving up.
 
     Raises:
-        CannotJoin: No member answers, this member has not been added, or the flags list other peers
-            than the cluster has.
+        CannotJoin: No member answers, this member has not been added, or it may have run before and
+            the flags list other peers than the cluster has.
     """
     own = cluster.names_to_urls[name]
     other_urls = cluster.other_urls(name)
@@ -253,6 +257,10 @@ async def join(
             problem = _mismatch(cluster, own, answer)
             if not problem:
                 return joiner(own, answer)
+        # The members may have changed since `member add` printed the flags.
+        if listing := _listing_as_new(own, answers):
+            _log.warning("--initial-cluster differs from the cluster's members; using the latter")
+            return joiner(own, listing)
         if not answers:
             problem = problem or failure
             continue
@@ -365,6 +373,23 @@ def _mismatch(cluster: InitialCluster, own: Iterable[str], answer: PeerDescripti
             f"cluster {answer.cluster:016x} is reached at {','.join(unmatched)}"
         )
     return ""
+
+
+def _listing_as_new(
+    own: Sequence[str], answers: Sequence[PeerDescription]
+) -> PeerDescription | None:
+    """Return an answer that lists this member, if all that do agree that it has never run."""
+    records = [
+        (member, answer)
+        for answer in answers
+        for member in answer.members
+        if set(member.peer_urls) == set(own)
+    ]
+    identities = {(answer.cluster, member.member) for member, answer in records}
+    if len(identities) != 1 or any(member.has_started is not False for member, _ in records):
+        return None
+    _, answer = records[0]
+    return answer
 
 
 def joiner(own: Sequence[str], answer: PeerDescription) -> Origin:

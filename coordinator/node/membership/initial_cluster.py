@@ -33,10 +33,11 @@ class InitialCluster:
     has_names: bool = True
 
     @classmethod
-    def parse(cls, text: str, token: str) -> Self:
+    def parse(cls, text: str, token: str, *, allows_unnamed: bool = False) -> Self:
         """Parse the value of ``--initial-cluster``: ``a=http://10.0.0.1:2380,b=...``.
 
-        A repeated name gives that member several URLs.
+        A repeated name gives that member several URLs. With ``allows_unnamed``, the URL stands in
+        for an empty name, which ``member add`` prints for other members that have not started.
 
         Raises:
             ValueError: It is malformed, or two members have the same URL.
@@ -46,6 +47,8 @@ class InitialCluster:
             if not part:
                 continue
             name, equals, url = part.partition("=")
+            if allows_unnamed and not name:
+                name = url
             if not equals or not name.strip():
                 raise ValueError(f"{part!r} does not have the form NAME=URL")
             urls_by_name.setdefault(name.strip(), []).append(peer_url(url.strip()))

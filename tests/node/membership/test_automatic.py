@@ -68,6 +68,39 @@ def test_only_an_id_that_never_ran_is_taken(
         assert (outcome.member_id, outcome.cluster_id, outcome.is_joining) == (expected, 5, True)
 
 
+@pytest.mark.parametrize(
+    ("views", "joins"),
+    [
+        ({1: "new", 2: "new", 4: "new"}, True),
+        ({1: "new", 2: "new"}, False),
+        ({1: "new", 2: "new", 4: "empty"}, False),
+        ({1: "new", 2: "new", 4: "used"}, False),
+        ({1: "new", 2: "new", 4: "unsure"}, False),
+        ({1: "new", 2: "new", 4: "unlisted"}, False),
+        ({1: "new", 2: "new", 4: "grown"}, False),
+        ({1: "new", 2: "new", 6: "new"}, False),
+    ],
+)
+def test_a_majority_can_confirm_a_new_voter(views: dict[int, str], joins: bool) -> None:
+    """Voter 5 of five is silent. Only voters that list the id as new count, and 6 is a learner."""
+    further = [DescribedMember(n, "", [f"http://h{n}:1"], n == 6, False) for n in (4, 5, 6)]
+    others = [*OTHERS, *further]
+    urls = {each.member: each.peer_urls[0] for each in others}
+    members = {
+        "new": [*others, NEW_VOTER],
+        "empty": [],
+        "used": [*others, USED_VOTER],
+        "unsure": [*others, VOTER_OF_OLD_RELEASE],
+        "unlisted": others,
+        "grown": [*others, NEW_VOTER, DescribedMember(7, "", ["http://h7:1"])],
+    }
+    answers = {
+        urls[member]: PeerDescription(FORMAT, 5, member, members[view])
+        for member, view in views.items()
+    }
+    assert isinstance(join_if_safe([URLS["c"]], answers), Origin) == joins
+
+
 def test_earlier_releases_exchange_descriptions_with_this_one() -> None:
     """A description is readable with and without the field that says whether a member has run."""
 

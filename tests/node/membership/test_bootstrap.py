@@ -264,6 +264,28 @@ async def test_flags_must_name_the_members_of_the_cluster():
         await joined([MEMBERS[0], MEMBERS[2], (4, "http://127.0.0.1:14")])
 
 
+@pytest.mark.parametrize(
+    ("cluster", "member", "has_started"),
+    [(5, 3, True), (5, 3, None), (5, 9, False), (6, 3, False)],
+)
+async def test_outdated_flags_are_refused_unless_all_agree_that_the_member_is_new(
+    cluster: int, member: int, has_started: bool | None
+):
+    """One answer that lists it as new is not enough, because its sender may lag behind."""
+    new = DescribedMember(3, "", [URLS["c"]], False, False)
+    other = DescribedMember(member, "", [URLS["c"]], False, has_started)
+    answers = {
+        URLS["a"]: PeerDescription(FORMAT, 5, 1, [new]),
+        URLS["b"]: PeerDescription(FORMAT, cluster, 2, [other]),
+    }
+
+    async def inquire(url: str) -> bytes:
+        return encode_description(answers[url])
+
+    with pytest.raises(CannotJoin):
+        await join(PARSED, "c", inquire, pause_s=0)
+
+
 async def test_joining_fails_when_no_peer_answers():
     """A joining member retries for a while, then reports each peer it asked and why that failed."""
     asked: list[str] = []
