@@ -236,8 +236,9 @@ async def test_failure_is_permanent_and_reported_once(gated, error: Exception):
     with pytest.raises(StorageFailed) as raised:
         await queue.flush()
     assert reports.errors == [raised.value]
+    pending_bytes = queue.pending_bytes
     queue.add(batch(2, row(3)))
-    assert queue.pending_bytes == queue.pending_bytes
+    assert queue.pending_bytes == pending_bytes
     await queue.close()
     assert len(reports.errors) == 1
     assert queue.error is raised.value

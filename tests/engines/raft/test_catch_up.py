@@ -1,9 +1,15 @@
 """A follower that lags behind its leader."""
 
+import pytest
+
+from coordinator.storage.errors import StorageError
 from coordinator.wire.raft import MessageType
+from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
 from tests.replica.cores import core_of
 from tests.replica.watched import Watched
+from tests.simulation.administration import member_of
+from tests.simulation.disk import DelayedLog
 from tests.support.virtual import VirtualCluster, play
 
 
@@ -20,6 +26,36 @@ def test_an_unanswered_probe_is_repeated_without_its_entries():
     group.loses = lambda message: False
     group.tick()
     assert group.by_id[2].machine.index == group.leader.machine.index
+
+
+def test_a_snapshot_is_not_installed_if_its_log_record_fails(monkeypatch: pytest.MonkeyPatch):
+    """The member stops without acknowledging the snapshot, and catches up after a restart."""
+    submit = DelayedLog.submit
+
+    async def scene(members: VirtualCluster) -> None:
+        leader, host = members.leader(), members.cluster.add_host()
+        await leader.execute(MemberAdd(list(host.config.listen_peer_urls), member=member_of(host)))
+        host.is_removed = False
+
+        def fail_the_record(log, batch, callback, **options) -> None:
+            if batch.install is not None:
+                host.disk.fail_sync()
+            submit(log, batch, callback, **options)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(DelayedLog, "submit", fail_the_record)
+            host.boot()
+            joiner = members.cluster.nodes[-1]
+            await members.until(lambda: host.has_ended)
+        assert isinstance(joiner.failure, StorageError)
+        assert joiner.machine.index == 0
+        assert core_of(joiner.replica).applicable == 0
+        assert core_of(leader.replica).match_of(member_of(host)) == 0
+        host.crash()
+        host.boot()
+        await members.until(lambda: host.is_serving)
+
+    play(scene)
 
 
 def test_a_member_that_knows_the_leader_does_not_wait_for_an_election():

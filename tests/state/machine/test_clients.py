@@ -174,6 +174,28 @@ def test_outcomes_are_dropped_alike_with_and_without_batches(
     assert kept == [[0, 0, 180]] * 2
 
 
+@pytest.mark.parametrize("sequence", [2, 3])
+def test_a_batch_does_not_repeat_a_request_whose_outcome_was_dropped(
+    monkeypatch: pytest.MonkeyPatch, sequence: int
+) -> None:
+    """That includes the last dropped request, while the new ones behind it are applied."""
+    member = SteppedMember()
+    member.register(DAEMON)
+    with monkeypatch.context() as patch:
+        patch.setattr(requests, "RECORDS_MAX", 2)
+        for each in (1, 2, 3):
+            member.execute(Put(b"a", b"1"), client=DAEMON, sequence=each, floor=1)
+    revision = member.machine.keyspace.revision
+    retry, *later = (
+        member.propose(Put(b"a", b"1"), client=DAEMON, sequence=each, floor=1)
+        for each in (sequence, *range(4, 20))
+    )
+    member.settle()
+    assert member.machine.keyspace.revision == revision + len(later)
+    with pytest.raises(OutcomeUnknown):
+        retry.result()
+
+
 def reloaded(table: requests.RequestTable) -> requests.RequestTable:
     """Load the rows of a table that has not been saved before."""
     loaded = requests.RequestTable({})
