@@ -2,28 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from coordinator.api.reading import fresh
 from coordinator.replica.effects import VALID_MS
+from coordinator.state.machine import requests
 from coordinator.wire.command import ClientsSeen
 from coordinator_sdk.errors import NoSpace, OutcomeUnknown, Stopping, Unavailable
-from coordinator_sdk.protocol.auth import Login
-from coordinator_sdk.protocol.cluster import CLIENT_FEATURES
+from coordinator_sdk.protocol.auth import Login, Reauthenticate
+from coordinator_sdk.protocol.cluster import CLIENT_FEATURES, ClientRegister
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result
-from coordinator_sdk.protocol.kv import LeaseGrant, LeaseGrantResult, Put, PutResult
+from coordinator_sdk.protocol.kv import (
+    LeaseGrant,
+    LeaseGrantResult,
+    LeaseKeepAlive,
+    LeaseKeepAliveResult,
+    Put,
+    PutResult,
+)
 from tests.support.member import Running, few, running
 from tests.support.raw_clients import Socket
-from tests.support.users import PASSWORD, guarded
+from tests.support.users import KEYS, PASSWORD, guarded
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.medium
 
 FIRST, LATER = 10, 50
 """An id on the first connection, and where the second one begins."""
+WRITE = Put(b"k", b"v")
 
 
 @pytest.fixture
@@ -133,25 +146,92 @@ async def test_a_lost_greeting_does_not_resume_a_forgotten_client(member: Runnin
             socket.inner.transport.abort()
 
 
-async def test_a_client_that_is_forgotten_during_its_greeting_is_not_resumed(
-    member: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The entry that forgets the client is in the log just before that of its greeting."""
+@contextmanager
+def proposals_held(member: Running) -> Iterator[None]:
+    """Keep all proposals out of the log until the block ends, on any engine."""
+    replica = member.node.replica
+    turn = type(replica).turn
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(type(replica), "turn", lambda self, hold: turn(self, hold=True))
+        yield
+
+
+async def write_and_vanish(member: Running) -> int:
+    """Apply `WRITE` under the id `FIRST`, break the connection, and return the client's id."""
     async with member.web_socket(greet=False) as socket:
         first = await socket.greet()
+        assert code(await ask(socket, FIRST, WRITE)) == ""
         socket.inner.transport.abort()
-    node, propose = member.node, type(member.node).propose
+    return first.client
 
-    def forget_first(self: Any, body: Any, **options: Any) -> None:
-        monkeypatch.undo()
-        node.propose(ClientsSeen([], [(first.client, node.machine.index)]), done=lambda _: None)
-        propose(self, body, **options)
 
-    monkeypatch.setattr(type(node), "propose", forget_first)
+async def test_a_client_that_is_forgotten_during_its_greeting_applies_nothing_twice(
+    member: Running,
+) -> None:
+    """The entry that forgets the client follows the greeting's read, and precedes its entry."""
+    node, client = member.node, await write_and_vanish(member)
+    revision, registered = node.revision, node.machine.requests.registered
+    async with member.web_socket(greet=False) as socket:
+        socket.next_id = LATER
+        with proposals_held(member):
+            node.propose(ClientsSeen([], [(client, node.machine.index)]), done=lambda _: None)
+            assert (await socket.greet(client=client)).resumed
+        for _ in range(2):
+            assert code(await ask(socket, FIRST, WRITE)) == OutcomeUnknown.code
+        socket.inner.transport.abort()
+    assert (node.revision, node.machine.requests.registered) == (revision, registered)
     for _ in range(2):
         async with member.web_socket(greet=False) as socket:
-            assert not (await socket.greet(client=first.client)).resumed
+            assert not (await socket.greet(client=client)).resumed
             socket.inner.transport.abort()
+
+
+async def test_a_client_that_is_close_to_eviction_is_not_resumed_by_a_read(
+    member: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A member of 0.9.0 could register the evicted id again, for an abandoned greeting."""
+    node, client = member.node, await write_and_vanish(member)
+    await until(lambda: not member.serving.websockets)
+    monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
+    for other in range(1, 5):
+        await node.execute(ClientRegister(other))
+    async with member.web_socket(greet=False) as socket:
+        with proposals_held(member):
+            node.propose(ClientRegister(5), done=lambda _: None)
+            greeting = asyncio.create_task(socket.greet(client=client))
+            await until(lambda: any(each.greeting for each in member.serving.websockets))
+            await fresh(node)
+        assert not (await greeting).resumed
+
+
+@pytest.mark.parametrize("credential", ["password", "token", "API key"])
+async def test_only_its_own_user_resumes_a_client_without_a_commit(
+    tmp_path: Path, credential: str
+) -> None:
+    """Neither the login nor the greeting delays the renewal."""
+    async with guarded(tmp_path) as cluster:
+        member = cluster.member
+        await cluster.add_user("ana", KEYS)
+        key = await cluster.request("POST", "/v1/api-keys", {"user": "ana"})
+        login = {
+            "password": Login("ana", PASSWORD),
+            "token": Reauthenticate(await cluster.token("ana")),
+            "API key": Reauthenticate(key.json["secret"]),
+        }[credential]
+        async with member.web_socket(greet=False) as socket:
+            await socket.call(login)
+            first = await socket.greet()
+            await socket.call(LeaseGrant(60_000, 7))
+            socket.inner.transport.abort()
+        async with member.web_socket(greet=False) as socket:
+            await socket.call(Login("root", PASSWORD))
+            assert not (await socket.greet(client=first.client)).resumed
+        async with member.web_socket(greet=False) as socket:
+            with proposals_held(member):
+                await socket.call(login)
+                assert (await socket.greet(client=first.client)).resumed
+                renewal = await socket.call(LeaseKeepAlive([7]), LeaseKeepAliveResult)
+        assert renewal.ttls_ms == [60_000]
 
 
 async def test_a_retry_as_another_user_is_not_applied_again(tmp_path: Path) -> None:

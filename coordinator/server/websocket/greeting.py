@@ -1,7 +1,8 @@
 """Answer a client's first request, which registers it with the cluster.
 
-The client is registered through the log. If there is no leader and the client supports it, the
-member answers without registering: the client can then read, and is registered on its next
+A new client is registered through the log. A known one is resumed after a linearizable read, so
+that it can renew its sessions while the disks stall. If there is no leader and the client supports
+it, the member answers without registering: the client can then read, and is registered on its next
 connection.
 
 A visitor changes nothing, so it gets a client id that is not registered. If it is given more
@@ -228,9 +229,10 @@ class Greeting:
         self._hello = hello
         self.features = frozenset(hello.features)
         self.is_answered = self.is_early = False
+        self._is_resumed_by_read = False
 
     def register(self) -> None:
-        """Resume the client, or register it under a new id; both go through the log."""
+        """Resume the client, or register it under a new id."""
         connection = self._connection
         if is_kept_from_log(connection.node, connection.caller):
             connection.node.read(self._decide_locally)
@@ -270,10 +272,23 @@ class Greeting:
             self._register_new()
         elif node.machine.format >= features.CLIENT_TRACKING:
             node.propose(ClientsSeen([client], []), done=self._seen)
+            node.read(self._resume_before_commit)
         else:
             node.propose(Sweep(), done=self._seen)  # Any entry brings this member up to date.
 
+    def _resume_before_commit(self, error: CoordinatorError | None) -> None:
+        """Resume a known client; docs/contributing/outcomes.md explains why retries stay safe."""
+        if error is not None or self.is_answered or self._connection.is_closed:
+            return
+        node, client = self._connection.node, self._hello.client
+        # A member before 0.10.0 could register an evicted id again, without its outcomes.
+        if self._may_resume() and node.machine.requests.is_far_from_eviction(client):
+            self._is_resumed_by_read = True
+            self._answer(node.revision, client, is_known=True)
+
     def _seen(self, outcome: Outcome) -> None:
+        if self._is_resumed_by_read:
+            return
         # A forgotten id is never registered again. If that answer were lost, the next greeting
         # would resume the client, which would resend changes whose outcomes are gone.
         if outcome.error is not None or self._may_resume():

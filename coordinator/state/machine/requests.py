@@ -179,6 +179,10 @@ class RequestTable:
         """Return whether a client is registered."""
         return client in self._clients
 
+    def is_far_from_eviction(self, client: int) -> bool:
+        """Return whether a known client outlasts half of `CLIENTS_MAX` further registrations."""
+        return self.registered - self._clients[client].seen <= CLIENTS_MAX // 2
+
     def last_use(self, client: int) -> int:
         """Return the index of the last entry in which a client was used; 0 if it is not known."""
         outcomes = self._clients.get(client)

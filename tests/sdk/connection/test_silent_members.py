@@ -219,11 +219,28 @@ def test_writers_keep_their_members_and_leases_while_all_disks_hang(seconds: int
     play(scene)
 
 
+def test_a_writer_that_changes_members_keeps_its_lease_while_all_disks_hang():
+    async def scene(members: list[Member]) -> None:
+        async with await connect(*members[1:]) as client, client.leases.grant(10) as lease:
+            await asyncio.sleep(1)  # The grant reaches every disk.
+            for member in members:
+                member.host.disk.stalled_until = asyncio.get_running_loop().time() + 15
+            revision = members[0].node.revision
+            writing = asyncio.ensure_future(client.kv.put("key", "value", lease=lease.id))
+            await asyncio.sleep(1)
+            members[1].host.pause(60)
+            await writing
+            assert (lease.state, client.endpoint) == ("connected", members[2].url)
+            assert members[0].node.revision == revision + 1
+
+    play(scene)
+
+
 @pytest.mark.parametrize(
-    ("pauses", "ttl"), [((0.8, 0.8, 0.8), 10), ((2, 2, 2), 20), ((0, 60, 0), 20)]
+    ("pauses", "ttl"), [((0.8, 0.8, 0.8), 10), ((2, 2, 2), 10), ((0, 60, 0), 10)]
 )
 def test_the_documented_ttls_survive_a_pause_on_slow_disks(pauses: tuple[float, ...], ttl: int):
-    """A client that leaves its member can renew its leases only after a slow commit."""
+    """A client that leaves its member renews its leases without waiting for a slow commit."""
 
     async def write(client: Client) -> None:
         for _ in range(6):
