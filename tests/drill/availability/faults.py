@@ -7,7 +7,12 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 
 from tests.drill.availability.cluster import HEALTH_SECONDS, Cluster, Member
-from tests.drill.availability.results import HUNG_DISK, SILENT_NAME_SERVER, SLOW_DISKS
+from tests.drill.availability.results import (
+    HUNG_DISK,
+    PAUSE_ON_SLOW_DISKS,
+    SILENT_NAME_SERVER,
+    SLOW_DISKS,
+)
 
 SLOW_SYNC_SECONDS = 2.5
 
@@ -55,6 +60,16 @@ async def _slow_disks(cluster: Cluster, victim: Member, seconds: float) -> bool:
     return await _delay_syncs(cluster, cluster.members, SLOW_SYNC_SECONDS, seconds)
 
 
+async def _pause_on_slow_disks(cluster: Cluster, victim: Member, seconds: float) -> bool:
+    """Freeze a member once writes are queued, so that its clients reconnect behind them."""
+
+    async def pause_later() -> bool:
+        await asyncio.sleep(2 * SLOW_SYNC_SECONDS)
+        return await _pause(cluster, victim, seconds - 2 * SLOW_SYNC_SECONDS)
+
+    return all(await asyncio.gather(_slow_disks(cluster, victim, seconds), pause_later()))
+
+
 async def _silence_name_server(cluster: Cluster, victim: Member, seconds: float) -> bool:
     """Break the links of both followers in turn; the majority is lost unless they reconnect."""
     server = cluster.name_server
@@ -79,4 +94,5 @@ INJECTIONS: dict[str, Callable[[Cluster, Member, float], Awaitable[bool]]] = {
     HUNG_DISK: _hang_disk,
     SILENT_NAME_SERVER: _silence_name_server,
     SLOW_DISKS: _slow_disks,
+    PAUSE_ON_SLOW_DISKS: _pause_on_slow_disks,
 }

@@ -11,7 +11,8 @@ COMPARED_FAULTS = ("follower-partition", "follower-pause", "leader-partition", "
 HUNG_DISK = "follower-hung-disk"
 SILENT_NAME_SERVER = "silent-name-server"
 SLOW_DISKS = "slow-disks"
-FAULTS = (*COMPARED_FAULTS, HUNG_DISK, SILENT_NAME_SERVER, SLOW_DISKS)
+PAUSE_ON_SLOW_DISKS = "slow-disks-and-follower-pause"
+FAULTS = (*COMPARED_FAULTS, HUNG_DISK, SILENT_NAME_SERVER, SLOW_DISKS, PAUSE_ON_SLOW_DISKS)
 FAULT_SECONDS = 30.0
 STANDBY = "standby"
 """The route of direct clients that have opened a standby connection."""
