@@ -89,7 +89,7 @@ class _UnsyncedDirectory(DiskDirectory):
         )
         return await asyncio.to_thread(opening)
 
-    async def lost_file(self, log: object, store: object) -> None:
+    def find_lost_file(self, log: object, store: object) -> None:
         """Report no loss: a test may change its working directory, or clean up before it stops."""
 
 

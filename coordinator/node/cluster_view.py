@@ -157,6 +157,10 @@ class ClusterView(ABC):
     async def _stop_snapshots(self) -> None:
         """Cancel outgoing snapshots, which keep the state database open."""
 
+    def set_lost_file(self, path: str | None) -> None:
+        """Stop serving because a file is lost or, with None, resume."""
+        self.leader_watch.lost_file = path
+
     def _switch_machine(self, machine: Machine) -> None:
         self.comparison.restart()
         self._host.on_machine(machine)

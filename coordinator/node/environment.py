@@ -119,23 +119,23 @@ class DiskDirectory:
         return store
 
     async def lost_file(self, log: LogWriter | None, store: StateStore) -> str | None:
-        """Return a needed file that was deleted, moved or replaced; None if none is known to be.
+        """Run `find_lost_file` in a thread."""
+        return await asyncio.to_thread(self.find_lost_file, log, store)
+
+    def find_lost_file(self, log: LogWriter | None, store: StateStore) -> str | None:
+        """Return a needed file that was deleted, moved, replaced or truncated, if any. Blocks.
 
         Args:
             log: The open log; None for a replica on a shared log, which needs only its database.
             store: The state database.
+
+        Raises:
+            OSError: A file could not be examined.
         """
-
-        def find() -> str | None:
-            if log is None:
-                return store.lost_file()
-            identity = str(self._directory.identity_path)
-            return log.lost_file() or store.lost_file() or first_lost({identity: None})
-
-        try:
-            return await asyncio.to_thread(find)
-        except OSError:
-            return None  # This proves no loss, and a failing disk also fails the next write.
+        if log is None:
+            return store.lost_file()
+        identity = str(self._directory.identity_path)
+        return log.lost_file() or store.lost_file() or first_lost({identity: None})
 
 
 class SystemEnvironment:

@@ -57,7 +57,8 @@ class TurnLoop:
         after_apply: Called after entries were applied, before anything else happens.
         on_tick: Called several times a second.
         persistence: Reports whether the disk is behind, or full.
-        on_failure: Called once with a fatal error.
+        on_failure: Called with a fatal error. After a failed write, the loop runs until `stop`,
+            but reports no later write as durable.
         tick_ms: The interval of *beats*: the ticks that also advance Raft's clock.
 
     Attributes:
@@ -212,7 +213,8 @@ class TurnLoop:
         try:
             step()
         except Exception as error:
-            self._fail(error)
+            self.stop()
+            self._on_failure(error)
 
     def _turn(self) -> None:
         replica = self._replica
@@ -291,7 +293,7 @@ class TurnLoop:
             self._installing = None
             error = None if task.cancelled() else task.exception()
             if error is not None and not self._is_stopped:
-                self._fail(error)
+                self._on_failure(error)
             elif error is None:
                 self._written(durable_flag, None)
 
@@ -302,16 +304,12 @@ class TurnLoop:
         while self._installing is not None:
             await asyncio.wait((self._installing,))
 
-    def _fail(self, error: BaseException) -> None:
-        self.stop()
-        self._on_failure(error)
-
     def _written(self, durable_flag: list[bool], error: StorageError | None) -> None:
         """Handle the result of a write: report durable appends in order, or fail."""
         if self._is_stopped:
             return
         if error is not None:
-            self._fail(error)
+            self._on_failure(error)
             return
         durable_flag[0] = True
         self._finished_writes += 1

@@ -19,7 +19,7 @@ from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.cluster_view import ClusterHost, ClusterView, MemberRemoved, MembershipEnded
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
-from coordinator.node.faults.lost_files import watch_files
+from coordinator.node.faults.lost_files import FileWatch
 from coordinator.node.faults.serving import Cause
 from coordinator.node.faults.stall import StallDetector
 from coordinator.node.housekeeping import Housekeeping
@@ -128,6 +128,7 @@ class Node:
         """The error that all requests get at the moment; None while the member serves them."""
         self.on_refusal: list[Callable[[CoordinatorError], None]] = []
         self._publishing: asyncio.Task[None] | None = None
+        self._files: FileWatch | None = None
         self._watching_files: asyncio.Task[None] | None = None
         self._awaiting_sweep: list[asyncio.Future[None]] = []
         self.turns = Turns()
@@ -189,7 +190,8 @@ class Node:
         self._stall = StallDetector(self.cluster.stall_limit_ms)
         self._next_resignation_ms = 0
         self._loop.start()
-        self._watching_files = asyncio.create_task(watch_files(booted, self._fail))
+        self._files = FileWatch(booted, self.cluster)
+        self._watching_files = asyncio.create_task(self._files.run(self._fail))
         await self.cluster.start()
         await self._unless_failed(self._join())
 
@@ -308,7 +310,7 @@ class Node:
 
     def _fail(self, error: BaseException) -> None:
         """Stop at once and answer no more requests, because an invariant is broken."""
-        if self.failure is None:
+        if self.failure is None and not (self._files and self._files.postpone(error)):
             self.failure = error
             self._loop.stop()
             self.stopped.set()

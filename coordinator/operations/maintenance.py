@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import tempfile
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from fastapi import Request, Response
@@ -21,7 +23,6 @@ from coordinator_sdk import errors
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
-    from pathlib import Path
 
     from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
@@ -32,6 +33,8 @@ FRESH_SECONDS: Final = 5.0
 """Timeout for getting a read index from the leader and applying up to it."""
 FRESH_POLLS: Final = 20
 """How many times during that wait to check whether the leader is lost."""
+STATUS_SECONDS: Final = 0.5
+"""How long a member that has lost files waits for its peers' revisions before a backup."""
 DIGEST_HEADER: Final = "coordinator-snapshot-sha256"
 REVISION_HEADER: Final = "coordinator-snapshot-revision"
 
@@ -52,7 +55,8 @@ async def snapshot(request: Request) -> Response:
     """Stream a backup of this member's state: a SQLite database, followed by its digest.
 
     It contains every change acknowledged before the request; a member that can't ensure that
-    refuses. One backup is made at a time.
+    refuses. The exception is a member that has lost files: unless a leader has newer data, it sends
+    what it has. One backup is made at a time.
     """
     backups: Backups = request.app.state.backups
     status, file = await backups.make(await caller_of(request))
@@ -95,6 +99,8 @@ class Backups:
                 "another backup is in progress; try again later", limit="backups"
             )
         async with self._lock:
+            if self._node.serving.lost_file:
+                return await _rescue(self._node)
             await fresh_within_timeout(self._node)
             authorize_backup(self._node, caller)  # A revocation may just have been applied.
             return await _save(self._node, backup_path(self._node.config.data_dir))
@@ -121,6 +127,24 @@ async def fresh_within_timeout(node: Node) -> None:
         f"this member did not catch up within {FRESH_SECONDS:g} s, so a backup could lack "
         "acknowledged changes: use another member"
     )
+
+
+async def _rescue(node: Node) -> tuple[BackupStatus, BinaryIO]:
+    """Back up a member that has lost files, and so cannot confirm that it is up to date."""
+    node.cluster.refresh_statuses()
+    await asyncio.sleep(STATUS_SECONDS)
+    for member, received in node.cluster.statuses.received.items():
+        peer = received.status
+        is_leader = peer.leader == member and member in node.cluster.reachable_members()
+        if is_leader and peer.revision > node.revision:
+            raise errors.Unavailable(
+                f"this member has lost files, and {peer.name!r} has newer data: use that member"
+            )
+    data_dir = Path(node.config.data_dir)
+    writable = (each for each in (data_dir, data_dir.parent) if os.access(each, os.W_OK))
+    with _storage_errors("making a backup"):
+        with tempfile.TemporaryDirectory(dir=next(writable, None)) as folder:
+            return await _save(node, backup_path(folder))
 
 
 async def _save(node: Node, path: Path) -> tuple[BackupStatus, BinaryIO]:

@@ -73,10 +73,10 @@ class SegmentedLog:
         return bool(self._dropped)
 
     @property
-    def needed_files(self) -> dict[str, int | None]:
-        """The paths of the segments that a restart needs, with the descriptor of the open one."""
+    def needed_files(self) -> list[tuple[SegmentSpan, int | None]]:
+        """The segments that a restart needs, with the descriptor of the open one."""
         *older, current = self._spans
-        return {current.path: self._fd, **{span.path: None for span in older}}
+        return [(current, self._fd), *((span, None) for span in older)]
 
     def fits(self, pieces_bytes: int) -> bool:
         """Whether a record with this many bytes of batches fits without allocating disk space."""

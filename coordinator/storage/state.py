@@ -20,7 +20,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from sqlalchemy import exc, func, select, text
+from sqlalchemy import event, exc, func, select, text
 
 from coordinator.storage import schema, tables
 from coordinator.storage.bulk import LOAD_ROWS, delete_sql, insert_sql, stream_rows
@@ -40,8 +40,9 @@ from coordinator.storage.errors import (
     MetadataDamaged,
     StateDamaged,
     StorageClosed,
+    StorageFailed,
 )
-from coordinator.storage.files import translate
+from coordinator.storage.files import os_errors, translate
 from coordinator.storage.migrate import upgrade
 from coordinator.storage.paced_copy import PacedCopy, steps_between_checks
 from coordinator.storage.presence import first_lost, inodes_of
@@ -211,6 +212,7 @@ class StateStore:
                 raise StateDamaged(f"{store.path} has an invalid applied index: {index!r}")
             store.durable_index = index
             store._inodes = await asyncio.to_thread(inodes_of, str(path), f"{path}-wal")
+            _guard_connections(engine, store._inodes)
             opened.pop_all()
         return store
 
@@ -452,7 +454,8 @@ class StateStore:
             DiskFull: The disk is full; the target has to be removed.
             StorageFailed: The copy could not be written.
         """
-        async with self._lend() as connection:
+        is_lost = await asyncio.to_thread(self.lost_file)
+        async with self._lend_writer() if is_lost else self._lend() as connection:
             driver = await driver_of(connection)
             size = (await connection.execute(_SIZES)).scalar_one()
             rows = (await connection.execute(schema.COUNT_VERSIONS)).scalar_one()
@@ -495,6 +498,14 @@ class StateStore:
             if not self._lent:
                 self._is_idle.set()
 
+    @asynccontextmanager
+    async def _lend_writer(self) -> AsyncIterator[AsyncConnection]:
+        """Lend the only connection that is certain to be open; writes wait meanwhile."""
+        async with self._writing:
+            self._require_open()
+            with sqlite_errors("using the state database"):
+                yield self._writer
+
     def _require_open(self) -> None:
         if self._is_closed:
             raise StorageClosed("the state database has been closed")
@@ -508,6 +519,19 @@ class StateStore:
         async with self._readers, self._lend() as connection:
             result = await connection.execute(query)
         return [tuple(row) for row in result.all()]
+
+
+def _guard_connections(engine: AsyncEngine, inodes: dict[str, int]) -> None:
+    """Refuse new connections to lost files, because SQLite would create empty ones instead."""
+    # Like the engine, ignore later changes of the working directory.
+    absolute = {os.path.abspath(path): inode for path, inode in inodes.items()}
+
+    def require_files(*_arguments: object) -> None:
+        with os_errors("opening the state database"):
+            if lost := first_lost(absolute):
+                raise StorageFailed(f"opening the state database failed: {lost} is lost")
+
+    event.listen(engine.sync_engine, "do_connect", require_files)
 
 
 async def _roll_back(connection: AsyncConnection) -> None:

@@ -81,6 +81,7 @@ class LogWriter:
         self._on_state = on_state
         self._space_retry_seconds = space_retry_seconds
         self._reported_state = LogState.OPEN
+        self._truncated: set[str] = set()
         self._outstanding = 0
         self._slow_syncs = 0
         """A bit for each of the last syncs, set if it was slow."""
@@ -168,7 +169,7 @@ class LogWriter:
             self._queue.put(partial(self._syncs.cut, index))
 
     def lost_file(self) -> str | None:
-        """Return a segment that is no longer on the real disk, if there is one. Blocks.
+        """Return a segment that is missing or truncated on the real disk, if there is one. Blocks.
 
         Raises:
             OSError: A segment could not be examined.
@@ -180,9 +181,14 @@ class LogWriter:
             return self._lost_segment()
 
     def _lost_segment(self) -> str | None:
-        needed = self._syncs.log.needed_files.items()
-        inodes = {path: None if fd is None else os.fstat(fd).st_ino for path, fd in needed}
-        return first_lost(inodes)
+        for span, fd in self._syncs.log.needed_files:
+            if first_lost({span.path: None if fd is None else os.fstat(fd).st_ino}):
+                return span.path
+            # Copying the content back does not undo a truncation: the copy may lack later writes.
+            if span.path in self._truncated or os.stat(span.path).st_size < span.size:
+                self._truncated.add(span.path)
+                return span.path
+        return None
 
     def close(self) -> None:
         """Write what was submitted, stop the threads and close the files.
@@ -288,7 +294,10 @@ class LogWriter:
                 timeout_seconds = self._space_retry_seconds
                 self._queue.put(partial(syncs.set_space, has_space=False))
             except StorageError as error:
-                self._queue.put(partial(syncs.fail, error))
+                if isinstance(error.__cause__, FileNotFoundError):
+                    timeout_seconds = self._space_retry_seconds  # The directory may be moved back.
+                else:
+                    self._queue.put(partial(syncs.fail, error))
             else:
                 # The writer may not have processed our report of the full disk yet.
                 if self.state is LogState.NO_SPACE or timeout_seconds is not None:

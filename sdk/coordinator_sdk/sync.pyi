@@ -4251,7 +4251,7 @@ class Cluster:
         """Back up the whole state into one file: a SQLite database with a checksum.
 
         The backup comes from the connected member, and contains every change acknowledged before
-        the call. No timeout applies.
+        the call, unless that member has lost files. No timeout applies.
 
         Args:
             target: The file. It is created or replaced only after the backup is complete and

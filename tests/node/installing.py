@@ -95,6 +95,9 @@ class MemoryDirectory(DiskDirectory):
         """See `Directory.open_state`."""
         return MemoryStateStore(self._kept.database)
 
+    def find_lost_file(self, log: object, store: object) -> None:
+        """Report no loss, so that every failure of this disk stops the member."""
+
     async def lost_file(self, log: object, store: object) -> None:
         """Report no loss, because nothing deletes these files."""
 

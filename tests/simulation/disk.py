@@ -283,6 +283,9 @@ class Directory(DiskDirectory):
         """Put a received snapshot that the log notes in the place of the state database."""
         return self._disk.database.finish_install(index)
 
+    def find_lost_file(self, log: object, store: object) -> None:
+        """Report no loss, so that every failure of this disk stops the member."""
+
     async def lost_file(self, log: object, store: object) -> None:
         """Report no loss, because nothing deletes these files."""
 

@@ -10,6 +10,7 @@ from coordinator.api.monitoring.disk_findings import disk_advice
 from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator.api.monitoring.formatting import counted
 from coordinator.api.monitoring.space import describe_space
+from coordinator.node.faults import lost_files
 from coordinator.node.faults.serving import Cause
 from coordinator_sdk.protocol.monitoring import BAD, INFO, WARNING, ClusterFinding
 
@@ -130,7 +131,10 @@ class MemberFindings:
 
     def _not_serving(self, cause: Cause) -> ClusterFinding:
         node = self._node
-        if cause is Cause.NO_LINK:
+        reason = node.serving.reason
+        if path := node.serving.lost_file:
+            reason, advice = lost_files.describe_loss(path), lost_files.ADVICE
+        elif cause is Cause.NO_LINK:
             advice = (
                 "Check the firewall, DNS and peer certificate for that member's outgoing "
                 "connections to the peer ports."
@@ -139,7 +143,7 @@ class MemberFindings:
             advice = "Check that member's log and load. It resumes once it has caught up."
         else:
             advice = disk_advice(node)
-        found = f"Member {node.name!r} is not serving: {node.serving.reason}"
+        found = f"Member {node.name!r} is not serving: {reason}"
         return ClusterFinding("not_serving", BAD, found, advice, member=node.member_id)
 
     def _no_leader(self, since_ms: int) -> ClusterFinding:

@@ -244,6 +244,14 @@ class RaftClusterView(ClusterView):
         await self._sender.stop()
         await self._upgrade.settle()
 
+    def set_lost_file(self, path: str | None) -> None:
+        """Also withdraw from consensus, or return to it."""
+        super().set_lost_file(path)
+        self._peers.is_withdrawn = path is not None
+        self._core.allow_campaigns(is_allowed=not (path or self._replica.machine.differs_from))
+        self._core.resign()
+        self._schedule()
+
     async def install(self, append: Append) -> None:
         """Replace the state by the snapshot of a durable append."""
         await self._installation.commit(append)

@@ -22,6 +22,7 @@ from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
 from coordinator.raft import RaftCore
 from coordinator.replica.replica import Replica
 from coordinator.state.machine import membership
+from coordinator.storage.errors import StorageError
 from coordinator.storage.identity import MemberIdentity
 from coordinator.wire.command import FORMAT
 from coordinator.wire.peer import PeerFrame, decode_frame
@@ -89,6 +90,7 @@ class Peers:
         on_refused: Called with the reason if a peer refuses this member permanently.
         on_failure: Called if an incoming frame broke an invariant; the member must stop.
         heard_ms: When the last frame of each member arrived.
+        is_withdrawn: Whether Raft's messages are dropped in both directions, as by a partition.
     """
 
     identity: MemberIdentity
@@ -113,6 +115,7 @@ class Peers:
 
     def __post_init__(self) -> None:
         self.heard_ms: dict[int, int] = {}
+        self.is_withdrawn = False
         self._commits_timer: asyncio.TimerHandle | None = None
         self._peer_urls: Mapping[int, tuple[str, ...]] = {}
         self._incarnations: dict[int, _Incarnations] = {}
@@ -155,7 +158,7 @@ class Peers:
 
     def send(self, messages: list[Message]) -> None:
         """Send a turn's Raft messages, and flush the outbox."""
-        for message in messages:
+        for message in () if self.is_withdrawn else messages:
             if message.type == MSG_SNAP:
                 self._send_snapshot(message)
             else:
@@ -306,7 +309,7 @@ class Peers:
             self.keepalive.take(member, renew)
         for renewed in parts.renewed:
             self.keepalive.take_answer(renewed)
-        for message in parts.messages:
+        for message in () if self.is_withdrawn else parts.messages:
             self._receive(member, message)
         for request in parts.status_requests:
             self.statuses.answer(member, request)
@@ -349,4 +352,6 @@ class Peers:
 
     def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
         """Start receiving a snapshot."""
+        if self.is_withdrawn:
+            raise StorageError("the member has lost files, and accepts no snapshot")
         return self.receiver.open(member, head)

@@ -28,6 +28,7 @@ class Cause(StrEnum):
     LOG_DISK = "log_disk"
     STATE_DATABASE = "state_database"
     NOT_APPLYING = "not_applying"
+    LOST_FILES = "lost_files"
 
 
 _REASONS: Final = {
@@ -35,6 +36,7 @@ _REASONS: Final = {
     Cause.LOG_DISK: "its log disk is hung, full, or much slower than those of the other members",
     Cause.STATE_DATABASE: "a write to its state database does not finish",
     Cause.NOT_APPLYING: "it is waiting for committed entries or a snapshot",
+    Cause.LOST_FILES: "its data directory has lost a file",
 }
 
 
@@ -53,6 +55,7 @@ class ServingState(ABC):
         on_found: Called once each time it serves again.
         containment: Receives the exceptions of these callbacks.
         leaders_seen: Number of leader changes seen, including from no leader to one.
+        lost_file: A file that a restart needs, and that is missing; None if there is none.
     """
 
     def __init__(self, boottime_ns: Callable[[], int]) -> None:
@@ -60,6 +63,7 @@ class ServingState(ABC):
         self.on_found: list[Callable[[], None]] = []
         self.containment = Containment()
         self.leaders_seen = 0
+        self.lost_file: str | None = None
         self._boottime_ns = boottime_ns
         self._silent_ms = 0
         """Time without contact as of the last tick; 0 while that is within the engine's limit."""
@@ -76,6 +80,8 @@ class ServingState(ABC):
     @property
     def cause(self) -> Cause | None:
         """Why this member refuses requests and releases its clients; None if it does not."""
+        if self._stall is Cause.LOST_FILES:
+            return self._stall  # The lack of a leader is only its consequence.
         return (self._silence_cause() or self._stall) if self._silent_ms else self._stall
 
     @property
@@ -128,7 +134,7 @@ class ServingState(ABC):
         clock_ns = self._boottime_ns()
         if self._stall is None:
             self._progress_ns = clock_ns - 1_000_000 * waited_ms
-        self._stall = stall
+        self._stall = stall = Cause.LOST_FILES if self.lost_file else stall
         self._stalled_ms = max(1, (clock_ns - self._progress_ns) // 1_000_000) if stall else 0
         self._announce(self.cause)
 

@@ -1,21 +1,25 @@
-"""A running member whose files are deleted, moved or replaced."""
+"""A running member whose files are deleted, moved, replaced or truncated."""
 
 import asyncio
 import json
 import shutil
 from collections.abc import Callable
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
+from coordinator.node.faults.serving import Cause
 from coordinator.node.node import Node
 from coordinator.state.machine.requests import Outcome
 from coordinator.storage.errors import StorageFailed
 from coordinator.testing import _TestEnvironment
 from coordinator.wire.command import FORMAT
+from coordinator_sdk.errors import NoLeader
 from coordinator_sdk.protocol.kv import Put
+from coordinator_sdk.protocol.locks import LockAcquire
 from tests.engines.shared.replicas import get, put, replica
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import config, copied, lose_state, running
@@ -53,21 +57,77 @@ def replace_by_copy(path: Path) -> None:
     copied(path.rename(path.with_name("moved")), path)
 
 
+async def until_out_of_service(node: Node) -> None:
+    await until(lambda: node.serving.cause is Cause.LOST_FILES, interval=0.01, deadline=20)
+    assert node.failure is None
+    assert not node.is_ready()
+
+
 @pytest.mark.parametrize(("lose", "is_busy"), [(shutil.rmtree, True), (replace_by_copy, False)])
-async def test_a_member_without_its_directory_stops(
+async def test_a_member_without_its_directory_stops_serving(
     tmp_path: Path, lose: Callable[[Path], None], is_busy: bool
 ):
-    """Whether or not it writes, the member names the loss and acknowledges nothing afterwards."""
+    """Whether or not it writes, the member notices the loss and acknowledges nothing afterwards."""
     path = tmp_path / "data"
-    late: list[Outcome] = []
     async with running(path) as node:
         await settle(node, path / "log" / "identity")
         if is_busy:
             node.on_tick.append(lambda: node.propose(Put(b"a", b"1"), done=lambda outcome: None))
         lose(path)
-        await assert_stops(node, path)
-        node.propose(Put(b"a", b"2"), done=late.append)
-    assert all(outcome.error is not None for outcome in late)
+        await until_out_of_service(node)
+        assert not node.replica.is_leader
+        for command in (Put(b"a", b"2"), LockAcquire("default", "job", session=1, owner=1)):
+            with pytest.raises(NoLeader):
+                await node.execute(command)
+
+
+async def test_a_write_that_meets_the_loss_stops_the_member_only_after_the_return(tmp_path: Path):
+    """Starting a segment needs the directory. A restart is harmless once that is back."""
+    path, moved = tmp_path / "data", tmp_path / "moved"
+    outcomes: list[Outcome] = []
+    async with running(path) as node:
+        await put(node, b"a", b"1")
+        await until(lambda: node._booted.directory.format == FORMAT)
+        segment_bytes = only_file(path, "log/*.log").stat().st_size
+        path.rename(moved)
+        for _ in range(5):
+            node.propose(Put(b"b", bytes(segment_bytes // 4)), done=outcomes.append)
+        await until(lambda: node._booted.log.error, interval=0.01)
+        await until_out_of_service(node)
+        assert (await node.save_backup(tmp_path / "backup")).keys == 1
+        assert node.failure is None
+        moved.rename(path)
+        await asyncio.wait_for(node.stopped.wait(), 20)
+        assert all(outcome.error is not None for outcome in outcomes)
+    async with running(path) as node:
+        assert await get(node, b"a") == b"1"
+
+
+async def test_a_lost_database_is_saved_and_never_created_again(tmp_path: Path):
+    """A backup works even if no idle connection is left."""
+    path = tmp_path / "data"
+    async with running(path) as node, AsyncExitStack() as readers:
+        await put(node, b"a", b"1")
+        store = node._booted.store
+        while store._engine.pool.checkedin():
+            await readers.enter_async_context(store.snapshot())
+        store.path.unlink()
+        with pytest.raises(StorageFailed):
+            await store.load_meta()
+        assert (await node.save_backup(tmp_path / "backup")).keys == 1
+        assert not store.path.exists()
+
+
+async def test_a_copy_does_not_undo_a_truncation(tmp_path: Path):
+    """The copy lacks the writes that followed it."""
+    async with running(tmp_path) as node:
+        segment = only_file(tmp_path, "log/*.log")
+        copy = segment.read_bytes()
+        await put(node, b"a", b"1")
+        segment.write_bytes(b"")
+        assert await lost_file(node) == str(segment)
+        segment.write_bytes(copy)
+        assert await lost_file(node) == str(segment)
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])

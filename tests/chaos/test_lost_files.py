@@ -1,0 +1,171 @@
+"""An operator renames, deletes or truncates the files of members that a supervisor restarts."""
+
+import asyncio
+import json
+import os
+import shutil
+from contextlib import asynccontextmanager
+
+import httpx
+import pytest
+
+from coordinator_sdk import Client, Password
+from tests.support.ctl import Ctl
+from tests.support.processes import START_SECONDS, leader_of, running, start
+from tests.support.waiting import poll
+
+pytestmark = pytest.mark.slow
+
+PASSWORD = "a long password for root"
+
+
+def rename(member):
+    member.data_dir.rename(member.data_dir.with_suffix(".moved"))
+
+
+def delete(member):
+    rename(member)  # The member may create a file during a recursive removal.
+    shutil.rmtree(member.data_dir.with_suffix(".moved"))
+
+
+def truncate(member):
+    for segment in member.data_dir.glob("log/*.log"):
+        os.truncate(segment, 0)
+
+
+@asynccontextmanager
+async def supervised(cluster):
+    """Restart the members that exit, and yield the list of those."""
+    restarted = []
+
+    async def restart_exited():
+        for member in cluster.members:
+            if not member.is_running:
+                restarted.append(member.name)
+                member.spawn()
+
+    supervisor = asyncio.create_task(poll(restart_exited))
+    try:
+        yield restarted
+    finally:
+        supervisor.cancel()
+
+
+async def coordctl(member, *arguments):
+    login = ("--user", f"root:{PASSWORD}")
+    return await asyncio.to_thread(Ctl(member.url).run, *login, *arguments)
+
+
+async def status_of(member, path, method="GET", **options):
+    async with httpx.AsyncClient(timeout=START_SECONDS, verify=False) as http:
+        return (await http.request(method, member.url + path, **options)).status_code
+
+
+async def until_out_of_service(member):
+    async def has_noticed():
+        async with httpx.AsyncClient(verify=False) as http:
+            metrics = await http.get(f"{member.url}/metrics")
+        return 'coordinator_not_serving{cause="lost_files"} 1' in metrics.text
+
+    await poll(has_noticed, deadline=START_SECONDS)
+
+
+async def next_token(client):
+    async with client.locks.lock("job") as lock:
+        return lock.token
+
+
+async def replace(member, client):
+    (old,) = [each for each in await client.cluster.members() if each.name == member.name]
+    await client.cluster.remove_member(old.member)
+    member.kill()
+    shutil.rmtree(member.data_dir, ignore_errors=True)
+    await client.cluster.add_member([member.peer_url])
+    member.options[-1] = "existing"
+    await start(member)
+
+
+async def save_and_restore(cluster):
+    backups = []
+    for member in cluster.members:
+        file = str(member.data_dir.with_suffix(".backup"))
+        saved = await coordctl(member, "snapshot", "save", file, "-w", "json")
+        assert saved.returncode == 0, saved.stderr
+        assert json.loads(saved.stdout)["endpoint"] == member.url
+        backups.append((json.loads(saved.stdout)["revision"], file))
+    cluster.kill()
+    peers = ",".join(f"{each.name}={each.peer_url}" for each in cluster.members)
+    for member in cluster.members:
+        shutil.rmtree(member.data_dir, ignore_errors=True)
+        restored = await coordctl(
+            member,
+            *("snapshot", "restore", max(backups)[1], "--data-dir", str(member.data_dir)),
+            *("--name", member.name, "--initial-cluster", peers),
+            *("--initial-advertise-peer-urls", member.peer_url),
+        )
+        assert restored.returncode == 0, restored.stderr
+
+
+@pytest.mark.parametrize("slip", [rename, delete, truncate])
+@pytest.mark.parametrize(("size", "affected"), [(1, 1), (3, 1), (3, 3)])
+async def test_following_the_advice_recovers_the_data(tmp_path, slip, size, affected):
+    """No member exits or accepts a write, and the keys, users and order of tokens survive."""
+    async with running(tmp_path, size) as cluster:
+        leader = await leader_of(cluster)
+        victims = cluster.members if affected == size else [leader]
+        async with Client(cluster.url) as client:
+            await client.auth.init(PASSWORD)
+        async with Client(leader.url, auth=Password("root", PASSWORD)) as client:
+            await client.kv.put("key", "kept")
+            token = await next_token(client)
+            as_root = dict(client._link.credentials.headers())
+            async with supervised(cluster) as restarted:
+                for member in victims:
+                    slip(member)
+                for member in victims:
+                    await until_out_of_service(member)
+                    assert await status_of(member, "/readyz") == 503
+                    assert await status_of(member, "/livez") == 200
+                    assert await status_of(member, "/v1/kv/key", "PUT", headers=as_root) == 503
+                    assert await status_of(member, "/v1/maintenance/snapshot") == 401
+                    assert f"{member.data_dir}/log/0" in member.log.read_text()
+                doctor = await coordctl(leader, "doctor")
+                assert doctor.returncode == 1
+                assert f"{leader.data_dir}/log/0" in doctor.stdout
+                if affected < size:
+                    token = await next_token(client)
+                    assert client.endpoint != leader.url
+                    stale = await status_of(leader, "/v1/maintenance/snapshot", headers=as_root)
+                    assert stale == 503
+                if slip is rename:
+                    for member in victims:
+                        member.data_dir.with_suffix(".moved").rename(member.data_dir)
+                    for member in victims:
+                        await asyncio.to_thread(member.wait_until_ready, START_SECONDS)
+                    token = await next_token(client)
+                assert restarted == []
+            if slip is rename:
+                cluster.kill()
+            elif affected < size:
+                await replace(leader, client)
+            else:
+                await save_and_restore(cluster)
+            await asyncio.to_thread(cluster.start, START_SECONDS)
+
+        assert await status_of(leader, "/v1/kv/key") == 401
+        async with Client(leader.url, auth=Password("root", PASSWORD)) as client:
+            assert (await client.kv.get("key")).value == b"kept"
+            assert await next_token(client) > token
+
+
+async def test_a_member_without_its_files_is_no_part_of_a_majority(tmp_path):
+    """With another member down, the leader commits nothing, and steps down."""
+    async with running(tmp_path) as cluster:
+        leader = await leader_of(cluster)
+        victim, other = [member for member in cluster.members if member is not leader]
+        rename(victim)
+        await until_out_of_service(victim)
+        other.kill()
+        before = leader.status()["revision"]
+        assert await status_of(leader, "/v1/kv/key", "PUT") >= 500
+        assert leader.status()["revision"] == before
