@@ -32,6 +32,9 @@ async def add(members: VirtualCluster, state: str, *, is_learner: bool = False) 
 
 async def start(members: VirtualCluster, host: Host) -> None:
     """Start a member without letting the simulator update its settings, and write through it."""
+    # A follower that lags behind would still agree with outdated settings.
+    index = members.leader().machine.index
+    await members.until(lambda: all(each.machine.index >= index for each in members.followers()))
     with patch.object(members.cluster, "initial_cluster", lambda: host.config.initial_cluster):
         host.boot()
     node = members.cluster.nodes[-1]
