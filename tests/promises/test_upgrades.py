@@ -13,7 +13,15 @@ from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.testing import ClusterProcess
 from tests.node.running import value
-from tests.releases.released import FORMATS, Release, release_of, some_releases_nightly, today
+from tests.releases.released import (
+    FORMATS,
+    RELEASES,
+    Release,
+    release_id,
+    release_of,
+    some_releases_nightly,
+    today,
+)
 from tests.releases.stored import check, contents, fill, open_stored_data
 from tests.releases.upgrade import upgrade_under_load
 from tests.replica.cores import core_of
@@ -72,9 +80,9 @@ def test_three_members_keep_their_writes_through_an_upgrade():
         play(scene, format=OLDEST)
 
 
-@pytest.fixture(scope="module", params=sorted(FORMATS), ids="format{}".format)
+@pytest.fixture(scope="module", params=RELEASES, ids=release_id)
 def release(request: pytest.FixtureRequest) -> Release:
-    """Each released version, by the newest format that it knows."""
+    """Each released version."""
     return release_of(request.param)
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.releases.released import FORMATS, Release, release_of
+from tests.releases.released import RELEASES, Release, release_id, release_of
 
 
-@pytest.fixture(scope="session", params=sorted(FORMATS), ids="format{}".format)
+@pytest.fixture(scope="session", params=RELEASES, ids=release_id)
 def release(request: pytest.FixtureRequest) -> Release:
-    """Each release, by the newest format that it knows."""
+    """Each release."""
     return release_of(request.param)

@@ -27,18 +27,27 @@ FORMATS = {
     6: "8e6d961987b869c39fda98b3a704c8d6a5135d73",
     7: "21c8e05c5ea37729579cce2d565013d9aab515be",
     8: "7db24d23873337ec3dbfece8cd45afcb523c6ce0",
-    9: "f2c2347f054e889b265e92bd9cc98d6663738cf0",
+    9: "e393b659a1388e2f97933cfe76feffa898e4df55",
 }
-"""For each cluster format, a commit that supports no later format."""
+"""For each cluster format, a commit that supports no later format; the last is the last release."""
+
+SUPERSEDED = {"0.9.0": (9, "f2c2347f054e889b265e92bd9cc98d6663738cf0")}
+"""The format and commit of each version whose place in `FORMATS` a later release has taken."""
+
+RELEASES: list[int | str] = [*FORMATS, *SUPERSEDED]
+"""The keys of all releases, for `release_of`."""
+
+
+def release_id(key: int | str) -> str:
+    """Return the name of a release in test IDs."""
+    return key if isinstance(key, str) else f"format{key}"
+
 
 some_releases_nightly = pytest.mark.parametrize(
     "release",
-    [
-        pytest.param(format, marks=VARIANT if 1 < format < max(FORMATS) else ())
-        for format in FORMATS
-    ],
+    [pytest.param(key, marks=() if key in (1, max(FORMATS)) else VARIANT) for key in RELEASES],
     indirect=True,
-    ids="format{}".format,
+    ids=release_id,
 )
 """Marks an expensive test, which CI runs only with the oldest release and the latest one."""
 
@@ -119,9 +128,13 @@ def today(member: CoordinatorProcess) -> None:
     member.environment.pop("PYTHONPATH", None)
 
 
-def unpack(format: int, into: Path) -> Release:
-    """Unpack the release of a format; fails the test if the clone lacks its commit."""
-    commit = FORMATS[format]
+def _format_and_commit(key: int | str) -> tuple[int, str]:
+    return SUPERSEDED[key] if isinstance(key, str) else (key, FORMATS[key])
+
+
+def unpack(key: int | str, into: Path) -> Release:
+    """Unpack one of `RELEASES`; fails the test if the clone lacks its commit."""
+    format, commit = _format_and_commit(key)
     packed = subprocess.run(
         ["git", "archive", "--format=tar", commit, "coordinator", "sdk", "alembic", "alembic.ini"],
         cwd=ROOT,
@@ -139,17 +152,18 @@ def unpack(format: int, into: Path) -> Release:
     return Release(into, format)
 
 
-def release_of(format: int) -> Release:
-    """Return the release of a format, whose files all tests share and none may change.
+def release_of(key: int | str) -> Release:
+    """Return one of `RELEASES`, whose files all tests share and none may change.
 
     With one folder for each commit, its modules are compiled once, and each test process forks its
     servers from one preloaded process.
     """
-    path = UNPACKED / FORMATS[format]
+    format, commit = _format_and_commit(key)
+    path = UNPACKED / commit
     if not path.exists():
         UNPACKED.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=UNPACKED) as scratch:
-            complete = unpack(format, Path(scratch, "release")).path
+            complete = unpack(key, Path(scratch, "release")).path
             try:
                 complete.rename(path)
             except OSError:

@@ -18,7 +18,7 @@ from tests.releases.sdk_names import Graph, undeclared, vanished
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-CHANGED_DEFAULTS = {"self-signed-cert-validity": "10"}
+CHANGED_DEFAULTS: dict[str, str] = {}
 """The new defaults that differ from the last release on purpose, as the changelog announces."""
 
 SURFACE = str(Path(__file__).with_name("surface.py"))

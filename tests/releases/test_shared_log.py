@@ -13,7 +13,7 @@ from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.releases.answers import ask
 from tests.releases.engines import Engine, etcd, postgres
-from tests.releases.released import FORMATS, release_of, today
+from tests.releases.released import FORMATS, RELEASES, release_of, today
 from tests.releases.stored import check, contents, fill
 from tests.support.marks import VARIANT
 from tests.support.waiting import block_until
@@ -33,20 +33,20 @@ def counted_replicas(data: Path) -> int:
 
 
 @pytest.mark.parametrize(
-    "format",
+    "key",
     [
-        pytest.param(format, marks=VARIANT if format < max(FORMATS) - 1 else ())
-        for format in FORMATS
-        if format >= 5
+        pytest.param(key, marks=() if key in (max(FORMATS) - 1, max(FORMATS)) else VARIANT)
+        for key in RELEASES
+        if isinstance(key, str) or key >= 5
     ],
 )
 @pytest.mark.parametrize("engine", [postgres, etcd])
 async def test_replicas_of_two_releases_share_a_log(
-    engine: Engine, format: int, repository: Path, tmp_path: Path
+    engine: Engine, key: int | str, repository: Path, tmp_path: Path
 ) -> None:
     """Today's replicas serve and continue what a release's wrote, with and without local
     data, and vice versa. If the last upgrade raises the format, the release is then refused."""
-    release = release_of(format)
+    release = release_of(key)
     async with engine(tmp_path, repository) as options:
         one, other = (
             CoordinatorProcess(tmp_path / name, options=[*options, *release.options])
