@@ -152,6 +152,7 @@ hand-over lock nightly-report --to web-8
 snapshot save backup.db
 snapshot last
 snapshot status backup.db -w table
+snapshot salvage /var/lib/coordinator/data backup.db
 snapshot restore backup.db --data-dir restored
 compaction 120000
 alarm list

@@ -23,7 +23,11 @@ from typing import Final
 SPACE_RETRY_SECONDS: Final = 1.0
 """The default pause before retrying after a full disk."""
 
-REMEDY: Final = "restore a backup or, in a cluster, rebuild this member from its peers"
+REMEDY: Final = (
+    "restore a backup or, in a cluster, rebuild this member from its peers. If state.db is intact, "
+    "`coordctl snapshot salvage DATA_DIR FILE` makes a backup from it, without the last writes "
+    "that had reached only the log"
+)
 """The advice with which every message about damage ends."""
 
 

@@ -14,6 +14,7 @@ import shutil
 import sys
 import tempfile
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output, tables, terminal
@@ -47,6 +48,9 @@ def add(command_set: CommandSet) -> None:
     summary = "verify a backup and summarize its contents"
     check = group.command("status", status, "<file>", summary, formats=tables.FORMATS)
     check.set_defaults(connects=False)
+    summary = "make a backup from a stopped member that has lost its log"
+    salvaging = group.command("salvage", salvage, "<data-dir> <file>", summary)
+    salvaging.set_defaults(connects=False)
     restoring = group.command(
         "restore", restore, "<file or folder>", "create a data directory from a backup"
     )
@@ -130,6 +134,26 @@ async def save(context: Context) -> None:
         f"sha256 {info.sha256}, verified",
     ):
         say(line)
+
+
+async def salvage(context: Context) -> None:
+    """Make a backup from the state database of a stopped member."""
+    from coordinator.domains import DOMAINS
+    from coordinator.node.snapshots.salvage import salvage_backup
+
+    data_dir, path = context.arguments(2, 2)
+    if path == "-" or await asyncio.to_thread(os.path.lexists, path):
+        raise UsageError(f"cannot write the backup to {path}: specify a new file")
+    backup = await salvage_backup(Path(data_dir), Path(path), DOMAINS)
+    output.answer(
+        context,
+        {"file": path, "revision": backup.revision, "raftIndex": backup.applied_index},
+        f"Snapshot saved at {path}",
+        f"Raft index {backup.applied_index}; any writes after revision {backup.revision} are "
+        "missing, even acknowledged ones",
+        "run `coordctl snapshot restore` for every member, with the one file that has the highest "
+        "Raft index",
+    )
 
 
 async def last(context: Context) -> int:

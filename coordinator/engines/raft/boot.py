@@ -302,6 +302,14 @@ async def _rejoin_peers(
 
 async def _drop_log(machine: Machine, log: LogWriter, contents: LogContents) -> None:
     """Restart the log at the index of the state database, which is ahead of it."""
+    # Only a new or restored cluster writes its database before its log.
+    if machine.index > FIRST_INDEX and not machine.is_just_restored:
+        _log.error(
+            "the end of the log is missing, so this member continues from state.db. Any writes "
+            "after revision %d are lost here, and their fencing tokens may be reused; %s",
+            machine.keyspace.revision,
+            REMEDY,
+        )
     metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)
     hard = contents.hard_state
     contents.hard_state = HardState(max(hard.term, machine.term), hard.vote, machine.index)

@@ -14,5 +14,6 @@ A Raft member that lags behind the start of the log receives the whole state:
    next start completes it.
 
 A backup is the same state as a file (`coordinator.storage.backup`). `restore` starts a new cluster
-from it, by the rules of `coordinator.state.machine.restore`.
+from it, by the rules of `coordinator.state.machine.restore`. `salvage` makes a backup from the
+database of a stopped member.
 """

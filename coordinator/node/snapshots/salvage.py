@@ -1,0 +1,50 @@
+"""Makes an ordinary backup from the state database of a stopped member, without its log."""
+
+import asyncio
+import fcntl
+import shutil
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from coordinator.node.snapshots.loading import load_machine
+from coordinator.state.domain import Domain
+from coordinator.storage.backup import BackupStatus, save_backup
+from coordinator.storage.errors import DirectoryInUse, StateDamaged
+from coordinator.storage.files import os_errors
+from coordinator.storage.state import StateStore
+
+
+async def salvage_backup(data_dir: Path, target: Path, domains: Sequence[Domain]) -> BackupStatus:
+    """Verify the state database of a data directory, and save it as a backup.
+
+    Raises:
+        DirectoryInUse: The member is running.
+        StorageError: The database is missing, empty or damaged, or the backup cannot be written.
+    """
+    with os_errors(f"salvaging {data_dir}"), TemporaryDirectory(dir=target.parent) as scratch:
+        # Opening a database changes its files, and these may be the only ones left.
+        copy = await asyncio.to_thread(_copy_database, data_dir, Path(scratch))
+        store = await StateStore.open(copy)
+        try:
+            machine = await load_machine(domains, store)
+            if not machine.index:
+                raise StateDamaged(f"the state database in {data_dir} is empty")
+            return await save_backup(store, target)
+        finally:
+            await store.close()
+
+
+def _copy_database(data_dir: Path, scratch: Path) -> Path:
+    """Copy the database with its write-ahead file, while no member can use them."""
+    with ExitStack() as opened:
+        try:
+            with suppress(FileNotFoundError):
+                lock = opened.enter_context((data_dir / "lock").open("rb"))
+                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise DirectoryInUse(str(data_dir), 0) from None
+        with suppress(FileNotFoundError):
+            shutil.copyfile(data_dir / "state.db-wal", scratch / "state.db-wal")
+        return shutil.copyfile(data_dir / "state.db", scratch / "state.db")
