@@ -15,7 +15,9 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.node.environment import SystemEnvironment
+from coordinator.node.snapshots.salvage import salvage_backup
 from coordinator.storage.errors import StorageDamaged
+from coordinator.storage.state import StateBatch, StateStore
 from coordinator_sdk import Password
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.kv import Put
@@ -124,6 +126,24 @@ async def test_a_lost_newest_segment_is_reported(
     segments(member / "log")[-1].unlink()
     await open_member(member)
     assert COMMAND in caplog.text
+
+
+async def test_the_backup_names_its_cluster(data: Path, tmp_path: Path) -> None:
+    """Otherwise, a folder with backups from before and after would seem to mix two clusters."""
+    identity = json.loads((data / "log/identity").read_bytes())
+    backup = await salvage_backup(data, tmp_path / "backup.db", DOMAINS)
+    assert backup.cluster_id == int(identity["cluster_id"], 16)
+
+
+async def test_a_diverged_state_yields_no_backup(data: Path, tmp_path: Path) -> None:
+    """A restore would install it on every member."""
+    store = await StateStore.open(data / "state.db")
+    batch = StateBatch()
+    batch.meta["differs_from"] = store.durable_index
+    await store.write(batch)
+    await store.close()
+    with pytest.raises(StorageDamaged, match="differs"):
+        await salvage_backup(data, tmp_path / "backup.db", DOMAINS)
 
 
 def test_a_killed_server_is_recovered(killed: Killed, data: Path, tmp_path: Path) -> None:

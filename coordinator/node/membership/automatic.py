@@ -178,7 +178,8 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
     and entries. One answer is not enough for a voter: a member that lags behind may not know that
     the id has run, and would form a majority with it. So either all other voters must answer, or a
     majority of the voters must list the id as new. Such a majority overlaps any that has stored the
-    id's first start, and it is also what the leader requires before it adds a voter.
+    id's first start, and it is also what the leader requires before it adds a voter. A member
+    that has stored that start but not applied it yet refuses the new data directory afterwards.
 
     Args:
         own: This member's peer URLs.

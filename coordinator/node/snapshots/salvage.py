@@ -13,6 +13,7 @@ from coordinator.state.domain import Domain
 from coordinator.storage.backup import BackupStatus, save_backup
 from coordinator.storage.errors import DirectoryInUse, StateDamaged
 from coordinator.storage.files import os_errors
+from coordinator.storage.identity import decode_identity
 from coordinator.storage.state import StateStore
 
 
@@ -31,9 +32,21 @@ async def salvage_backup(data_dir: Path, target: Path, domains: Sequence[Domain]
             machine = await load_machine(domains, store)
             if not machine.index:
                 raise StateDamaged(f"the state database in {data_dir} is empty")
-            return await save_backup(store, target)
+            if machine.differs_from:
+                raise StateDamaged(
+                    f"the state in {data_dir} differs from the majority's: use another member"
+                )
+            facts = await asyncio.to_thread(_cluster_facts, data_dir)
+            return await save_backup(store, target, facts=facts)
         finally:
             await store.close()
+
+
+def _cluster_facts(data_dir: Path) -> dict[str, object]:
+    """Return the cluster id, which relates later backups to earlier ones, unless it is lost too."""
+    path = data_dir / "log" / "identity"
+    decoded = decode_identity(path, path.read_bytes()) if path.exists() else None
+    return {"cluster_id": decoded[0].cluster_id} if decoded else {}
 
 
 def _copy_database(data_dir: Path, scratch: Path) -> Path:

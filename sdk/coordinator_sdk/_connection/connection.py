@@ -450,7 +450,7 @@ class ClusterConnection(LoopBound):
         detects_stalls = self.hello is not None and STALL_DETECTION in self.hello.features
         if self.renewals and detects_stalls:
             # While such a member renews leases, no other one would be faster. A move would risk
-            # the leases, because a greeting waits for a commit, as the slow call does.
+            # the leases, because a greeting may wait for a commit, as the slow call does.
             serving_at = self.renewals.renewed_at
             if self.conversation.has_slow_call(at):
                 self.renewals.renew_early(at, SLOW_CALL_SECONDS)

@@ -482,7 +482,7 @@ export class Connection {
 
   /**
    * While a member that detects its own stalls renews sessions, no other one would be faster. A move would risk the
-   * sessions, because a greeting waits for a commit, as a slow call does.
+   * sessions, because a greeting may wait for a commit, as a slow call does.
    */
   get #detectsStalls(): boolean {
     return this.#hello?.features.includes("stall_detection") ?? false;
