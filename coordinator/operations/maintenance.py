@@ -34,7 +34,7 @@ FRESH_SECONDS: Final = 5.0
 FRESH_POLLS: Final = 20
 """How many times during that wait to check whether the leader is lost."""
 STATUS_SECONDS: Final = 0.5
-"""How long a member that has lost files waits for its peers' revisions before a backup."""
+"""How long a member that has lost files waits for its peers' statuses before a backup."""
 DIGEST_HEADER: Final = "coordinator-snapshot-sha256"
 REVISION_HEADER: Final = "coordinator-snapshot-revision"
 
@@ -55,8 +55,8 @@ async def snapshot(request: Request) -> Response:
     """Stream a backup of this member's state: a SQLite database, followed by its digest.
 
     It contains every change acknowledged before the request; a member that can't ensure that
-    refuses. The exception is a member that has lost files: unless a leader has newer data, it sends
-    what it has. One backup is made at a time.
+    refuses. The exception is a member that has lost files: unless an intact member has newer data,
+    it sends what it has. One backup is made at a time.
     """
     backups: Backups = request.app.state.backups
     status, file = await backups.make(await caller_of(request))
@@ -135,10 +135,12 @@ async def _rescue(node: Node) -> tuple[BackupStatus, BinaryIO]:
     await asyncio.sleep(STATUS_SECONDS)
     for member, received in node.cluster.statuses.received.items():
         peer = received.status
-        is_leader = peer.leader == member and member in node.cluster.reachable_members()
-        if is_leader and peer.revision > node.revision:
+        is_reached = member in node.cluster.reachable_members()
+        is_intact = all(finding.kind != "not_serving" for finding in received.findings)
+        if is_reached and is_intact and peer.applied_index > node.machine.index:
             raise errors.Unavailable(
-                f"this member has lost files, and {peer.name!r} has newer data: use that member"
+                f"this member has lost files, and {peer.name!r} has newer data: save the backup "
+                "there or, if no quorum can return, stop it and use `coordctl snapshot salvage`"
             )
     data_dir = Path(node.config.data_dir)
     writable = (each for each in (data_dir, data_dir.parent) if os.access(each, os.W_OK))

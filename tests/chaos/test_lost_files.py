@@ -12,7 +12,7 @@ import pytest
 from coordinator_sdk import Client, Password
 from tests.support.ctl import Ctl
 from tests.support.processes import START_SECONDS, leader_of, running, start
-from tests.support.waiting import poll
+from tests.support.waiting import poll, until
 
 pytestmark = pytest.mark.slow
 
@@ -159,13 +159,17 @@ async def test_following_the_advice_recovers_the_data(tmp_path, slip, size, affe
 
 
 async def test_a_member_without_its_files_is_no_part_of_a_majority(tmp_path):
-    """With another member down, the leader commits nothing, and steps down."""
+    """With another member down, the leader commits nothing, and no stale backup is handed out."""
     async with running(tmp_path) as cluster:
         leader = await leader_of(cluster)
         victim, other = [member for member in cluster.members if member is not leader]
         rename(victim)
         await until_out_of_service(victim)
+        async with Client(leader.url) as client:
+            await client.auth.add_role("changes-no-revision")
         other.kill()
-        before = leader.status()["revision"]
+        before = leader.status(START_SECONDS)["revision"]
         assert await status_of(leader, "/v1/kv/key", "PUT") >= 500
-        assert leader.status()["revision"] == before
+        assert leader.status(START_SECONDS)["revision"] == before
+        await until(lambda: leader.status(START_SECONDS)["role"] != "leader", interval=0.1)
+        assert await status_of(victim, "/v1/maintenance/snapshot") == 503

@@ -28,9 +28,11 @@ CHECK_SECONDS: Final = 1.0
 """The interval between two checks, whether or not the member writes."""
 ADVICE: Final = (
     "Do not restart the member yet. If the files were moved, move them back, and it resumes. "
-    "Otherwise, if the other members are serving, remove this member, add it again, and restart it "
-    "with an empty data directory. If none is serving, save a backup from each member now with "
-    "`coordctl snapshot save`, and restore the one with the highest revision."
+    "Otherwise, if a majority of the members has its files, make sure that they run; then remove "
+    "this member, add it again, and restart it with an empty data directory. Without such a "
+    "majority, save a backup from each affected member now (`coordctl snapshot save`), make one "
+    "from each intact member after stopping it (`coordctl snapshot salvage`), and restore the one "
+    "with the highest revision."
 )
 REPLICA_REMEDY: Final = "start the replica again, and it loads its state from the shared log"
 

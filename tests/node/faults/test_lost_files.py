@@ -76,7 +76,7 @@ async def test_a_member_without_its_directory_stops_serving(
         lose(path)
         await until_out_of_service(node)
         assert not node.replica.is_leader
-        for command in (Put(b"a", b"2"), LockAcquire("default", "job", session=1, owner=1)):
+        for command in (Put(b"a", b"2"), LockAcquire("default", "job", session=1, owner="owner")):
             with pytest.raises(NoLeader):
                 await node.execute(command)
 

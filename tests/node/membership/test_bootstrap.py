@@ -271,7 +271,7 @@ async def test_flags_must_name_the_members_of_the_cluster():
 async def test_outdated_flags_are_refused_unless_all_agree_that_the_member_is_new(
     cluster: int, member: int, has_started: bool | None
 ):
-    """One answer that lists it as new is not enough, because its sender may lag behind."""
+    """An answer that lists it as new never outweighs one that does not; its sender may lag."""
     new = DescribedMember(3, "", [URLS["c"]], False, False)
     other = DescribedMember(member, "", [URLS["c"]], False, has_started)
     answers = {
