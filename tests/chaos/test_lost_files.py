@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import httpx
 import pytest
 
+from coordinator.storage.backup import verify_backup
 from coordinator_sdk import Client, Password
 from tests.support.ctl import Ctl
 from tests.support.processes import START_SECONDS, leader_of, running, start
@@ -92,7 +93,7 @@ async def save_and_restore(cluster):
         saved = await coordctl(member, "snapshot", "save", file, "-w", "json")
         assert saved.returncode == 0, saved.stderr
         assert json.loads(saved.stdout)["endpoint"] == member.url
-        backups.append((json.loads(saved.stdout)["revision"], file))
+        backups.append((verify_backup(file).applied_index, file))
     cluster.kill()
     peers = ",".join(f"{each.name}={each.peer_url}" for each in cluster.members)
     for member in cluster.members:

@@ -30,9 +30,9 @@ ADVICE: Final = (
     "Do not restart the member yet. If the files were moved, move them back, and it resumes. "
     "Otherwise, if a majority of the members has its files, make sure that they run; then remove "
     "this member, add it again, and restart it with an empty data directory. Without such a "
-    "majority, save a backup from each affected member now (`coordctl snapshot save`), make one "
-    "from each intact member after stopping it (`coordctl snapshot salvage`), and restore the one "
-    "with the highest revision."
+    "majority, stop any intact members and run `coordctl snapshot salvage` for them, and save a "
+    "backup from each affected member now with `coordctl snapshot save`. Restore the backup with "
+    "the highest Raft index, which `coordctl snapshot status -w json` shows."
 )
 REPLICA_REMEDY: Final = "start the replica again, and it loads its state from the shared log"
 
