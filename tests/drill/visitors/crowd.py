@@ -14,16 +14,16 @@ from contextlib import aclosing, suppress
 
 from websockets.exceptions import WebSocketException
 
-from tests.drill.visitors.front_ends import FRONT_ENDS, Messages
+from tests.drill.visitors.front_ends import FRONT_ENDS, Endpoint, Messages
 from tests.drill.visitors.requests import KINDS, Kind
 
 
 async def _repeat(
-    port: int, token: str, kind: Kind, messages: Messages, seen: Counter[str]
+    endpoint: Endpoint, token: str, kind: Kind, messages: Messages, seen: Counter[str]
 ) -> None:
     """Keep one connection busy, and replace it whenever the member ends it."""
     while True:
-        connection = FRONT_ENDS[kind.front_end](port, token, kind.target, messages)
+        connection = FRONT_ENDS[kind.front_end](endpoint, token, kind.target, messages)
         try:
             async with aclosing(connection) as outcomes:
                 async for outcome in outcomes:
@@ -32,8 +32,11 @@ async def _repeat(
             seen["disconnected"] += 1
 
 
-async def crowd(port: int, tokens: list[str], seconds: float) -> dict[str, Counter[str]]:
+async def crowd(
+    port: int, ca_file: str, tokens: list[str], seconds: float
+) -> dict[str, Counter[str]]:
     """Run a connection for each token, of which every second one does not present it."""
+    endpoint = Endpoint(port, ca_file)
     sized = [
         (name, kind.messages(is_over=is_over))
         for is_over in (False, True)
@@ -48,7 +51,7 @@ async def crowd(port: int, tokens: list[str], seconds: float) -> dict[str, Count
                 seen = outcomes.setdefault(f"{caller} {name}", Counter())
                 credential = token if caller == "visitor" else ""
                 repeated = itertools.cycle(messages)
-                tasks.create_task(_repeat(port, credential, KINDS[name], repeated, seen))
+                tasks.create_task(_repeat(endpoint, credential, KINDS[name], repeated, seen))
     return outcomes
 
 

@@ -1,4 +1,4 @@
-"""One connection to each front end of a member on this machine.
+"""One TLS connection to each front end of a member on this machine.
 
 Each function sends messages until the member disconnects, and yields the outcome of each request.
 """
@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import AsyncGenerator, Callable, Iterator
+import ssl
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
 from functools import partial
+from pathlib import Path
 
 import grpc
 import msgspec
@@ -21,28 +24,59 @@ from coordinator_sdk.protocol.frames import SUBPROTOCOL_MSGPACK, SUBPROTOCOL_NAM
 from tests.support.raw_clients import Raw
 
 SERVED = "served"
+ANSWER_BYTES_MAX = 4 << 20
 Messages = Iterator[list[bytes]]
 Outcomes = AsyncGenerator[str, None]
 
 
-def _bearer(token: str) -> list[tuple[str, str]]:
+def bearer(token: str) -> list[tuple[str, str]]:
     return [("authorization", f"Bearer {token}")] if token else []
 
 
-def _websocket(port: int, token: str, subprotocol: str) -> connect:
-    return connect(
-        f"ws://127.0.0.1:{port}/v1/ws",
-        subprotocols=[Subprotocol(subprotocol)],
-        additional_headers=_bearer(token),
-        proxy=None,
-        ping_interval=None,
-        close_timeout=0,
-    )
+class Endpoint:
+    """A member's TLS port, and the file of the authority that signed its certificate."""
+
+    def __init__(self, port: int, ca_file: str) -> None:
+        self.port = port
+        self.ca_file = ca_file
+        self.address = f"127.0.0.1:{port}"
+        self._context = ssl.create_default_context(cafile=ca_file)
+
+    def websocket(self, token: str, subprotocol: str) -> connect:
+        """Open a WebSocket."""
+        return connect(
+            f"wss://{self.address}/v1/ws",
+            ssl=self._context,
+            subprotocols=[Subprotocol(subprotocol)],
+            additional_headers=bearer(token),
+            max_size=ANSWER_BYTES_MAX,
+            proxy=None,
+            ping_interval=None,
+            close_timeout=0,
+        )
+
+    @asynccontextmanager
+    async def http(self) -> AsyncIterator[Raw]:
+        """Open a connection for HTTP/1.1."""
+        reader, writer = await asyncio.open_connection(
+            "127.0.0.1", self.port, ssl=self._context, limit=ANSWER_BYTES_MAX
+        )
+        try:
+            yield Raw(reader, writer)
+        finally:
+            writer.transport.abort()
+
+    def channel(self, compression: grpc.Compression) -> grpc.aio.Channel:
+        """Open a gRPC channel."""
+        # By default, all channels to one address share a connection.
+        options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+        credentials = grpc.ssl_channel_credentials(Path(self.ca_file).read_bytes())
+        return grpc.aio.secure_channel(self.address, credentials, options, compression)
 
 
-async def _json(port: int, token: str, operation: str, messages: Messages) -> Outcomes:
+async def _json(endpoint: Endpoint, token: str, operation: str, messages: Messages) -> Outcomes:
     ids = itertools.count(1)
-    async with _websocket(port, token, SUBPROTOCOL_NAMED) as socket:
+    async with endpoint.websocket(token, SUBPROTOCOL_NAMED) as socket:
         for bodies in messages:
             pending = {next(ids): msgspec.Raw(body) for body in bodies}
             requests = [{"id": id, "op": operation, "params": raw} for id, raw in pending.items()]
@@ -56,10 +90,10 @@ async def _json(port: int, token: str, operation: str, messages: Messages) -> Ou
                     pending.pop(answer["id"], None)
 
 
-async def _msgpack(port: int, token: str, _: str, messages: Messages) -> Outcomes:
+async def _msgpack(endpoint: Endpoint, token: str, _: str, messages: Messages) -> Outcomes:
     # A refused greeting would end the connection before the costly request is sent.
     greeting = [[MSGPACK.encode_value(Hello())]] if token else []
-    async with _websocket(port, token, SUBPROTOCOL_MSGPACK) as socket:
+    async with endpoint.websocket(token, SUBPROTOCOL_MSGPACK) as socket:
         for id, [body] in enumerate(itertools.chain(greeting, messages), 1):
             await socket.send(msgspec.msgpack.encode((0, [(id, msgspec.Raw(body))])))
             answers: list[Result | Failure] = []
@@ -70,23 +104,18 @@ async def _msgpack(port: int, token: str, _: str, messages: Messages) -> Outcome
                 yield answers[0].code if isinstance(answers[0], Failure) else SERVED
 
 
-async def _http(port: int, token: str, path: str, messages: Messages) -> Outcomes:
-    raw = Raw(*await asyncio.open_connection("127.0.0.1", port))
-    headers = [("content-type", "application/json"), *_bearer(token)]
-    try:
+async def _http(endpoint: Endpoint, token: str, path: str, messages: Messages) -> Outcomes:
+    headers = [("content-type", "application/json"), *bearer(token)]
+    async with endpoint.http() as raw:
         for [body] in messages:
             answer = await raw.request("POST" if body else "GET", path, body, headers)
             yield SERVED if answer.status == 200 else str(answer.status)
-    finally:
-        raw.writer.transport.abort()
 
 
 async def _grpc(
-    compression: grpc.Compression, port: int, token: str, path: str, messages: Messages
+    compression: grpc.Compression, endpoint: Endpoint, token: str, path: str, messages: Messages
 ) -> Outcomes:
-    # By default, all channels to one address share a connection.
-    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}", options, compression) as channel:
+    async with endpoint.channel(compression) as channel:
         call: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
         for [body] in messages:
             try:
@@ -96,7 +125,7 @@ async def _grpc(
                 yield error.code().name.lower()
 
 
-FRONT_ENDS: dict[str, Callable[[int, str, str, Messages], Outcomes]] = {
+FRONT_ENDS: dict[str, Callable[[Endpoint, str, str, Messages], Outcomes]] = {
     "json": _json,
     "msgpack": _msgpack,
     "http": _http,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import resource
 import sys
 import time
 from asyncio.subprocess import PIPE
@@ -15,42 +14,35 @@ from typing import Any
 
 import psutil
 
-from coordinator_sdk import Client, Password
+from coordinator_sdk import Client
 from coordinator_sdk.errors import CoordinatorError
-from coordinator_sdk.testing import CoordinatorProcess
 from tests.bench.measure import latencies
 from tests.drill.fuzz.scenario import BROKEN, Memory
-from tests.drill.visitors.front_ends import SERVED
-from tests.drill.visitors.requests import SHARED_TOPICS
-from tests.support.issuer import issuers_file, issuing
+from tests.drill.visitors.broadcast import AUDIENCE, broadcast
+from tests.drill.visitors.front_ends import SERVED, Endpoint
+from tests.drill.visitors.site import Site, running_site
 
 CONNECTIONS = 50
-MEMORY_BYTES_MAX = 1 << 30
 HELD_LOCKS = 6
 P99_GOAL_MS = 50
 PAUSE_SECONDS = 0.02
 QUIET_SECONDS = 2
 OVERTIME_SECONDS = 60
-BATCH = 100
 ALLOWED = ("json positions", "json filter", "json listings", "msgpack positions", "http listing")
 """The requests that a visitor may send; a run in which one is always refused has proved little."""
 
 Outcomes = dict[str, dict[str, int]]
 
 
-async def visitors(scratch: Path, seconds: float = 60, topics: int = 20_000) -> dict[str, Any]:
-    """Load a member that has ``topics`` topics of other users for ``seconds``."""
-    with issuing("https://shop.example.com") as issuer:
-        options = ["--oidc-issuers-file", issuers_file(scratch, app=issuer.table())]
-        tokens = [issuer.token(f"visitor{number}", seconds + 600) for number in range(CONNECTIONS)]
-        with CoordinatorProcess(scratch / "data", options=options) as member:
-            resource.prlimit(member.pid, resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
-            await _prepare(member, topics)
-            async with Client(member.url, auth=Password("worker", "secret")) as client:
-                report = await _measure(member, client, tokens, seconds)
-            if not member.is_running:
-                report["violations"].append("the member stopped")
-            lines = member.log.read_text().splitlines()
+async def visitors(
+    scratch: Path, seconds: float = 60, topics: int = 20_000, audience: int = AUDIENCE
+) -> dict[str, Any]:
+    """Send a large message to ``audience`` visitors, and then load the member for ``seconds``."""
+    async with running_site(scratch, audience, topics, seconds + 600) as site:
+        report = await _measure(site, seconds)
+        if not site.member.is_running:
+            report["violations"].append("the member stopped")
+        lines = site.member.log.read_text().splitlines()
     report["violations"] += [line[:300] for line in lines if any(map(line.count, BROKEN))][:10]
     report["unexercised"] = unexercised(report["outcomes"])
     report["meets_p99_goal"] = report["lock"]["p99_ms"] <= P99_GOAL_MS
@@ -68,46 +60,22 @@ def unexercised(outcomes: Outcomes) -> list[str]:
     ]
 
 
-async def _prepare(member: CoordinatorProcess, topics: int) -> None:
-    """Create the topics, the visitors' role and a service account, and enable authentication."""
-    roles = {
-        "visitors": [
-            ("topic:read", "default", "users.{user}"),
-            ("topic:read", "default", SHARED_TOPICS),
-        ],
-        "workers": [
-            ("topic:publish", "default", "confirmations"),
-            ("lock:acquire", "default", "*"),
-            ("session:open", "*", "*"),
-        ],
-    }
-    async with Client(member.url) as client:
-        for first in range(0, topics, BATCH):
-            numbers = range(first, first + BATCH)
-            await client.topics.publish_many((f"users.app:{number}", "x") for number in numbers)
-        for role, permissions in roles.items():
-            await client.auth.add_role(role)
-            for permission in permissions:
-                await client.auth.allow(role, *permission)
-        await client.auth.add_role_rule("visitors", "app", "*")
-        await client.auth.add_user("worker", "secret")
-        await client.auth.grant_role("worker", "workers")
-        await client.auth.init("secret")
-
-
-async def _measure(
-    member: CoordinatorProcess, client: Client, tokens: list[str], seconds: float
-) -> dict[str, Any]:
+async def _measure(site: Site, seconds: float) -> dict[str, Any]:
     """Hold some locks throughout the load, and time the acquisitions of another one."""
+    member, client, tokens = site.member, site.client, site.tokens[:CONNECTIONS]
     violations: list[str] = []
     held = [client.locks.lock(f"held-{number}") for number in range(HELD_LOCKS)]
     for lock in held:
         await lock.acquire()
     quiet = await _time_locks(client, QUIET_SECONDS, violations)
+    # This comes first, because memory that the crowd has freed would hide the growth.
+    delivery = await broadcast(site)
+    if not delivery["passed"]:
+        violations.append(f"the large message was lost or took too much memory: {delivery}")
     memory, process = Memory(member.pid), psutil.Process(member.pid)
     base = memory.now()
     watching = asyncio.create_task(memory.watch())
-    async with _crowd(member.port, tokens, seconds) as outcomes:
+    async with _crowd(site.endpoint, tokens, seconds) as outcomes:
         process.cpu_percent()
         loaded = await _time_locks(client, seconds, violations)
         cpu_percent = process.cpu_percent()
@@ -119,6 +87,7 @@ async def _measure(
         except CoordinatorError as error:
             lost.append(f"{lock.name}: {error!r}")
     return {
+        "broadcast": delivery,
         "connections": len(tokens),
         "outcomes": outcomes,
         "base_mib": base >> 20,
@@ -148,7 +117,7 @@ async def _time_locks(client: Client, seconds: float, violations: list[str]) -> 
 
 
 @asynccontextmanager
-async def _crowd(port: int, tokens: list[str], seconds: float) -> AsyncIterator[Outcomes]:
+async def _crowd(endpoint: Endpoint, tokens: list[str], seconds: float) -> AsyncIterator[Outcomes]:
     """Run the untrusted connections; the outcomes are filled in after the block."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "tests.drill.visitors.crowd", stdin=PIPE, stdout=PIPE
@@ -157,7 +126,12 @@ async def _crowd(port: int, tokens: list[str], seconds: float) -> AsyncIterator[
     assert process.stdout
     outcomes: Outcomes = {}
     try:
-        settings = {"port": port, "tokens": tokens, "seconds": seconds}
+        settings = {
+            "port": endpoint.port,
+            "ca_file": endpoint.ca_file,
+            "tokens": tokens,
+            "seconds": seconds,
+        }
         process.stdin.write(json.dumps(settings).encode())
         process.stdin.close()
         assert await process.stdout.readline() == b"ready\n"
