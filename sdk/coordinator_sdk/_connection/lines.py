@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Protocol
 
-from ..errors import ConnectionLost, CoordinatorError, error_from_wire
+from ..errors import ConnectionLost, CoordinatorError, InvalidRequest, error_from_wire
 from ..protocol.auth import Reauthenticate
 from ..protocol.cluster import SILENT_MEMBERS, STANDBY, Hello, HelloResult, SilentMembers
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
@@ -87,7 +87,12 @@ class Line:
                     await self._urgent_limit.acquire()
                     self._urgent_limit.release()
                 self.has_begun = True
-                context, name = contexts.context(endpoint), contexts.name(endpoint)
+                try:
+                    context = contexts.context(endpoint)
+                except InvalidRequest:
+                    # The program may have deleted its TLS files after it connected.
+                    context = self._connection.tls_contexts.context(endpoint)
+                name = contexts.name(endpoint)
                 async with asyncio.timeout(max(tcp_s, ATTEMPT_SECONDS_MAX)):
                     await self.socket.dial(context, name, tcp_s)
                 self._limit.advanced_at = now()

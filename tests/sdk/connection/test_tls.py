@@ -13,6 +13,7 @@ import pytest
 
 from coordinator_sdk import TLS, Client, ConnectFailed, InvalidRequest
 from coordinator_sdk._connection.endpoints import parse_endpoint
+from coordinator_sdk._connection.lines import Line
 from coordinator_sdk._connection.tls import TlsContexts, explain_tls_error
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
@@ -220,6 +221,18 @@ def test_files_may_change_while_they_are_read(
     monkeypatch.setattr(TlsContexts, "_make_context", replaced_first)
     with pytest.raises(ConnectFailed, match="does not match the private key"):
         tls_contexts.context(parse_endpoint("https://localhost:1"))
+
+
+async def test_a_standby_opens_after_the_ca_file_was_deleted(authority: Authority) -> None:
+    async with (
+        fake_server(context=authority.context("localhost")) as server,
+        Client(f"https://localhost:{server.port}", tls=TLS(ca=authority.file)) as client,
+    ):
+        os.unlink(authority.file)
+        line = Line(client._link, client._link.endpoint, 30, is_urgent=False)
+        await line.opened()
+        line.close()
+        await line.socket.lost
 
 
 def test_the_context_is_made_once(authority: Authority) -> None:
