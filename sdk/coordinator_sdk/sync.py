@@ -494,8 +494,18 @@ class Subscription(SyncStream[TopicMessage]):
     """See `coordinator_sdk.topics.Subscription`."""
 
     @property
+    def checkpoint(self) -> dict[str, Any]:
+        """How far the program has read; save it as JSON, and pass it to `subscribe` to resume."""
+        subscription: _topics.Subscription = self._inner
+
+        def read() -> dict[str, Any]:
+            return subscription._messages.checkpoint(len(self._undelivered))
+
+        return read() if self._portal.is_closed else self._portal.run_now(read)
+
+    @property
     def positions(self) -> dict[str, int]:
-        """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
+        """The sequence up to which the program has read, by topic; to resume, use `checkpoint`.
 
         If none of a topic's received messages has been read, its value is the sequence before the
         first of them.

@@ -1640,6 +1640,9 @@ class Subscription:
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> TopicMessage: ...
+    @property
+    def checkpoint(self) -> dict[str, Any]:
+        """How far the program has read; save it as JSON, and pass it to `subscribe` to resume."""
     def close(self) -> None:
         """Close it."""
     @property
@@ -1652,7 +1655,7 @@ class Subscription:
         """Open it, and wait until it is ready."""
     @property
     def positions(self) -> dict[str, int]:
-        """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
+        """The sequence up to which the program has read, by topic; to resume, use `checkpoint`.
 
         If none of a topic's received messages has been read, its value is the sequence before the
         first of them.
@@ -3427,6 +3430,7 @@ class Topics:
         credit: int = 1024,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
+        checkpoint: Mapping[str, Any] | None = None,
     ) -> Subscription:
         """Follow the messages of topics, each once and in order.
 
@@ -3452,6 +3456,8 @@ class Topics:
             since: Instead of ``start``: begin with the messages published at this time, or this
                 long ago.
             headers: Only messages with all of these headers; the server filters out the others.
+            checkpoint: Resume from the `Subscription.checkpoint` of an earlier run with the same
+                pattern and headers. It replaces ``start``, ``position``, ``since`` and ``after``.
 
         Returns:
             An iterator of messages. It resumes automatically after a broken

@@ -112,3 +112,12 @@ def test_the_subscriber_resumes(server: CoordinatorProcess, programs: Path) -> N
         publish(server, "builds.new", b"\xff")
         publish(server, "builds.old", b"two")
         assert subscriber.until("two") == "builds.new 1 b'\\xff'\nbuilds.old 2 b'two'\n"
+
+
+def test_the_subscriber_stops_if_its_request_is_too_large(programs: Path) -> None:
+    program = (programs / "subscriber.py").read_text()
+    program = program.replace(
+        '"after": {}', '"after": {f"builds.{n:036}": 1 for n in range(48000)}'
+    )
+    with pytest.raises(SystemExit):
+        exec(program, {})

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from msgspec import UNSET, UnsetType
 
@@ -70,6 +70,7 @@ from ..protocol.topics import (
 )
 from ..sessions import DEFAULT_TTL
 from ..signals import SignalCalls
+from . import _checkpoint, _resume_point
 from ._handlers import HandlerCalls
 from ._message_stream import MessageStream
 
@@ -96,19 +97,31 @@ class Subscription(Reader[TopicMessage]):
     """
 
     def __init__(
-        self, link: ClusterConnection, body: TopicSubscribe, credit: int, gaps_allowed: bool
+        self,
+        link: ClusterConnection,
+        body: TopicSubscribe,
+        credit: int,
+        gaps_allowed: bool,
+        saved: _checkpoint.Checkpoint | None = None,
     ) -> None:
         self.gaps: deque[TopicGap] = deque(maxlen=GAPS_KEPT)
-        stream = MessageStream(body, gaps_allowed, credit, self.gaps.append)
+        stream = MessageStream(body, gaps_allowed, credit, self.gaps.append, saved)
         super().__init__(link, stream)
         self._messages = stream
         stream.member_features = lambda: () if link.hello is None else link.hello.features
         stream.reopen = partial(_reopen, link, stream)
         stream.list_topics = link.call
+        stream.cluster_id = lambda: link.conversation.cluster
+        self._has_warned_of_size = False
+
+    @property
+    def checkpoint(self) -> dict[str, Any]:
+        """How far the program has read; save it as JSON, and pass it to `subscribe` to resume."""
+        return self._messages.checkpoint()
 
     @property
     def positions(self) -> dict[str, int]:
-        """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
+        """The sequence up to which the program has read, by topic; to resume, use `checkpoint`.
 
         A topic whose messages have arrived but are all unread has the sequence before the first.
         Deleted topics are dropped once there are hundreds of positions, and more than topics.
@@ -117,7 +130,21 @@ class Subscription(Reader[TopicMessage]):
         """
         stream = self._messages
         unread_gap = None if self._has_raised else stream.fatal_gap
-        return stream.point.to_save(stream.items, unread_gap)
+        positions = stream.point.to_save(stream.items, unread_gap)
+        hello = self._link.hello
+        if (
+            hello is not None
+            and not self._has_warned_of_size
+            and _resume_point.may_be_refused(positions, hello.max_request_bytes)
+        ):
+            self._has_warned_of_size = True
+            logging.getLogger("coordinator_sdk").warning(
+                "pattern %r: `positions` has %d entries, and may be too large to resume from; "
+                "save `checkpoint` instead",
+                stream.body.pattern,
+                len(positions),
+            )
+        return positions
 
 
 def _rule_limit(value: int | UnsetType | None, default: int) -> int | None:
@@ -163,6 +190,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
     _kind = "topics"
     _get_request = TopicGet
     _list_request = TopicList
+    _has_warned_of_after = False
 
     async def publish(
         self,
@@ -379,6 +407,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         credit: int = CREDIT_ITEMS,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
+        checkpoint: Mapping[str, Any] | None = None,
     ) -> Subscription:
         """Follow the messages of topics, each once and in order.
 
@@ -404,6 +433,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             since: Instead of ``start``: begin with the messages published at this time, or this
                 long ago.
             headers: Only messages with all of these headers; the server filters out the others.
+            checkpoint: Resume from the `Subscription.checkpoint` of an earlier run with the same
+                pattern and headers. It replaces ``start``, ``position``, ``since`` and ``after``.
 
         Returns:
             An asynchronous iterator of messages. It resumes automatically after a broken
@@ -430,7 +461,17 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         elif position and start in (LATEST, EARLIEST):
             body.start = SEQUENCE
         body.headers = to_str_dict(headers, "headers")
-        return warn_if_unused(Subscription(self._link, body, credit, on_gap == "continue"))
+        saved = None if checkpoint is None else _checkpoint.restore(checkpoint, body)
+        subscription = Subscription(self._link, body, credit, on_gap == "continue", saved)
+        can_skip = after is not None and subscription._messages.point.can_skip_quiet_topics
+        if can_skip and not self._has_warned_of_after:
+            self._has_warned_of_after = True
+            logging.getLogger("coordinator_sdk").warning(
+                "pattern %r: topics that are not in `after` skip their earlier messages; pass "
+                '`start="earliest"`, or resume from a `checkpoint`',
+                pattern,
+            )
+        return warn_if_unused(subscription)
 
     def consume(
         self,

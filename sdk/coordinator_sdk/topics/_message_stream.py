@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
 
 from .._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ..errors import CoordinatorError, FutureRevision, TopicTruncated
 from ..protocol import topics
+from ._checkpoint import Checkpoint, ReadProgress, invalid
 from ._pruning import Pruning
 from ._resume_point import ResumePoint
 
@@ -30,6 +33,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         on_gap: Called with each gap that is skipped.
         fatal_gap: The gap that ended the stream, if any.
         member_features: Returns the features of the connected member.
+        cluster_id: Returns the id of the connected cluster.
         reopen: Cancels the request and sends it again, which withdraws the server's credit.
         list_topics: Requests a page of the topics that exist.
     """
@@ -40,10 +44,13 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         gaps: bool = False,
         credit: int = CREDIT_ITEMS,
         on_gap: Callable[[topics.TopicGap], None] | None = None,
+        checkpoint: Checkpoint | None = None,
     ) -> None:
         super().__init__()
         self.body = body
         self.point = ResumePoint(body)
+        self._progress = ReadProgress(checkpoint or self.point.first_checkpoint())
+        self.cluster_id: Callable[[], int] = int
         self.credit = self._credit_max = max(1, credit)
         self.gaps = gaps
         self.on_gap = on_gap
@@ -52,6 +59,8 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self.reopen: Callable[[], None] | None = None
         self.list_topics: ListTopics | None = None
         self._pruning = Pruning(self.point, body.namespace, body.pattern)
+        self._read_earlier = self._progress.state.revision
+        """The revision up to which an earlier run has read."""
         self._buffered_bytes = 0
         """An upper bound: messages that were read are subtracted only when it reaches the limit."""
 
@@ -61,7 +70,16 @@ class MessageStream(ClientStream[topics.TopicMessage]):
     def _may_use_revision(self) -> bool:
         return topics.RESUMING in self.member_features()
 
+    def checkpoint(self, undelivered: int = 0) -> dict[str, Any]:
+        """Return the checkpoint before the buffered messages, and ``undelivered`` more."""
+        self._progress.advance(len(self.items) + undelivered)
+        saved: dict[str, Any] = msgspec.to_builtins(self._progress.state)
+        return saved
+
     # ------------------------------------------------------------- receiving
+
+    def answered(self, revision: int, value: Any) -> None:
+        """Wait for the ``ready`` item, because a checkpoint needs the start that it pins."""
 
     def deliver(self, raw: Raw) -> None:
         item = topics.TopicSubscribe.decode_item(raw)
@@ -70,12 +88,31 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             self._buffer(item.messages)
             if item.messages:
                 self._adjust_credit(len(raw), len(item.messages))
+            else:
+                self._progress.add_progress(item.revision)
+            # The last message that was taken may not have reached a synchronous reader.
+            self._progress.advance(len(self.items) + 1)
             self._notify()
         elif type(item) is topics.TopicGap:
             self._on_gap(item)
         else:
+            if self._refuse_foreign_checkpoint(item.revision):
+                return
             self.point.pin_start(item)
+            if not self._progress.state.cluster:
+                self._progress.state = self.point.first_checkpoint(f"{self.cluster_id():016x}")
         self._establish()
+
+    def _refuse_foreign_checkpoint(self, revision: int) -> bool:
+        """Fail and return True if this cluster, at ``revision``, did not make the checkpoint."""
+        saved = self._progress.state
+        if self.ready or not saved.cluster:
+            return False
+        is_reached = max(saved.revision, saved.ready_revision) <= revision
+        if is_reached and saved.cluster == f"{self.cluster_id():016x}":
+            return False
+        self.set_exception(invalid("it is from another cluster, or from before a restore"))
+        return True
 
     def _advance(self, item: topics.TopicMessages) -> None:
         """Advance the seen revision, and prune the positions, all of which it then covers."""
@@ -90,8 +127,12 @@ class MessageStream(ClientStream[topics.TopicMessage]):
     def _buffer(self, messages: list[topics.TopicMessage]) -> None:
         """Buffer the messages that are new and match the header filter."""
         positions, items, headers = self.point.positions, self.items, self.body.headers
+        progress = self._progress
+        read_earlier = self._read_earlier
+        # A member can send sequences below the start to a subscription that has fallen behind.
+        before_start = self.body.position - 1 if self.body.start == topics.SEQUENCE else 0
         for message in messages:
-            position = positions.pop(message.topic, 0)
+            position = positions.pop(message.topic, before_start)
             if message.sequence <= position:
                 positions[message.topic] = position
                 self.owed += 1
@@ -99,8 +140,11 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             positions[message.topic] = message.sequence
             if headers and not headers.items() <= message.headers.items():
                 self.owed += 1  # An older member does not filter.
+            elif message.revision <= read_earlier:
+                self.owed += 1
             else:
                 items.append(message)
+                progress.add_message(message)
 
     # ------------------------------------------------------------- flow control
 
@@ -156,10 +200,14 @@ class MessageStream(ClientStream[topics.TopicMessage]):
                     after_sequence=gap.after_sequence,
                 )
             )
-        elif self.on_gap is not None:
+            return
+        self._progress.add_gap(gap)
+        if self.on_gap is not None:
             self.on_gap(gap)
 
     def survives(self, error: CoordinatorError) -> bool:
+        if isinstance(error, FutureRevision) and self._refuse_foreign_checkpoint(0):
+            return False
         if self.gaps and isinstance(error, FutureRevision) and self.point.abandon_saved_revision():
             # The cluster was restored or emptied after the positions were saved.
             self._handle_gap(topics.TopicGap(self.body.pattern, 1, 0))

@@ -33,6 +33,7 @@ import msgspec
 
 from ..protocol import topics
 from ..protocol._positions import LAST_REPEATED_MAX, progress_key
+from ._checkpoint import Checkpoint
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -138,6 +139,29 @@ class ResumePoint:
 
     # ------------------------------------------------------------- resuming
 
+    def first_checkpoint(self, cluster: str = "") -> Checkpoint:
+        """Return the checkpoint of a subscription that has read nothing yet."""
+        body = self._body
+        return Checkpoint(
+            cluster=cluster,
+            namespace=body.namespace,
+            pattern=body.pattern,
+            headers=body.headers,
+            start=self._start,
+            position=self._position,
+            ready_revision=self._ready_revision,
+            revision=0,
+            after={name: at for name, at in body.after.items() if name != self._pruned_key},
+            recent={},
+        )
+
+    @property
+    def can_skip_quiet_topics(self) -> bool:
+        """Whether a matching topic may have no position, and would then start at its end."""
+        pattern = self._body.pattern
+        is_covered = pattern in self.positions and not {"*", ">"} & set(pattern)
+        return self._start == topics.LATEST and not is_covered
+
     def to_save(
         self, unread: Sequence[topics.TopicMessage] = (), unread_gap: topics.TopicGap | None = None
     ) -> dict[str, int]:
@@ -201,6 +225,13 @@ class ResumePoint:
                 break
             after[topic] = sequence
         return after
+
+
+def may_be_refused(positions: dict[str, int], request_bytes_max: int) -> bool:
+    """Return whether positions are too large for a request, at least for that of a visitor."""
+    size = len("".join(positions).encode()) + len(positions) * _POSITION_BYTES
+    size_max = min(request_bytes_max, _VISITOR_POSITIONS_BYTES_MAX)
+    return len(positions) > _VISITOR_POSITIONS_MAX or size > size_max
 
 
 def _position_size(topic: str) -> int:

@@ -3,6 +3,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export type { Data } from "./bytes.ts";
+export type { Checkpoint } from "./checkpoint.ts";
 export { type Client, type ClientOptions, connect } from "./client.ts";
 export type { CallOptions } from "./connection/connection.ts";
 export type { ReadOptions } from "./context.ts";

@@ -1,12 +1,14 @@
 /** Durable, ordered topics. */
 
 import { type Data, encode, toText, withBytes } from "./bytes.ts";
+import { type Checkpoint, checkCheckpoint, ReadProgress } from "./checkpoint.ts";
 import type { Connection } from "./connection/connection.ts";
 import type { Item, Params } from "./connection/messages.ts";
 import type { Context } from "./context.ts";
 import { CoordinatorError, ignore, invalid } from "./errors.ts";
 import type { TopicGap, TopicMessage, TopicReady } from "./generated/protocol.ts";
 import { guarded, type WriteOptions } from "./grants.ts";
+import { warn } from "./platform.ts";
 import { openStream, type Sink, type Source, type Stream, type StreamOptions } from "./streams.ts";
 
 /** The size of the positions above which a subscription resumes by revision. */
@@ -55,6 +57,8 @@ export interface SubscribeOptions extends StreamOptions {
   start?: "latest" | "earliest" | "last" | Date | { sequence: number } | undefined;
   /** The last sequence already handled, by topic. It overrides `start` for those topics. */
   after?: Record<string, number> | undefined;
+  /** Resume from the `checkpoint` of an earlier run with the same pattern and headers. It replaces `start` and `after`. */
+  checkpoint?: Checkpoint | null | undefined;
   /** Only messages that have all of these headers. */
   headers?: Record<string, string> | undefined;
   /** Called for each gap, after which the subscription continues. Without it, a gap is a `topic_truncated` error. */
@@ -63,8 +67,10 @@ export interface SubscribeOptions extends StreamOptions {
 
 /** The stream of a subscription. */
 export interface Subscription extends Stream<Message> {
+  /** How far the program has read; save it as JSON, and pass it to `subscribe` to resume. */
+  readonly checkpoint: Checkpoint;
   /**
-   * The sequence up to which the program has read, by topic; pass it as `after` to resume. The entry
+   * The sequence up to which the program has read, by topic; to resume, use `checkpoint`. The entry
    * `progress of PATTERN`, if present, is a revision that must be saved with the rest.
    */
   readonly positions: Record<string, number>;
@@ -73,6 +79,7 @@ export interface Subscription extends Stream<Message> {
 /** `client.topics`. */
 export class Topics {
   readonly #context: Context;
+  #hasWarnedOfAfter = false;
 
   constructor(context: Context) {
     this.#context = context;
@@ -100,7 +107,14 @@ export class Topics {
   async subscribe(pattern: string, options: SubscribeOptions = {}): Promise<Subscription> {
     const { connection, namespace } = this.#context;
     const point = new ResumePoint(connection, namespace, pattern, options);
+    const { after, checkpoint, start = "latest" } = options;
+    const canSkip = after && !checkpoint && start === "latest" && (/[*>]/.test(pattern) || !(pattern in after));
+    if (canSkip && !this.#hasWarnedOfAfter) {
+      this.#hasWarnedOfAfter = true;
+      warn(`"${pattern}": topics that are not in "after" skip their earlier messages; pass start: "earliest", or a checkpoint`);
+    }
     const stream = await openStream(connection, point, options);
+    Object.defineProperty(stream, "checkpoint", { get: () => point.checkpoint() });
     return Object.defineProperty(stream, "positions", { get: () => point.toSave() }) as Subscription;
   }
 }
@@ -130,9 +144,16 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
   #savedProgress: number;
   /** The messages that were received and not read, oldest first. */
   readonly #unread: Pick<Message, "topic" | "sequence" | "revision">[] = [];
+  /** The checkpoint at which this run began. */
+  readonly #origin: Checkpoint;
+  readonly #progress: ReadProgress;
+  /** The id of the cluster; empty until this run has opened. */
+  #cluster = "";
+  #hasWarnedOfSize = false;
 
   constructor(connection: Connection, namespace: string, pattern: string, options: SubscribeOptions) {
-    const { start = "latest", after = {}, headers, onGap } = options;
+    const { start = "latest", checkpoint, headers, onGap } = options;
+    const after = checkpoint ? { ...checkpoint.recent, ...checkpoint.after } : { ...options.after };
     this.#connection = connection;
     this.#fixed = { namespace, pattern, headers: { ...headers } };
     this.#onGap = onGap;
@@ -145,6 +166,28 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     else if (typeof start === "object") [this.#start, this.#position] = ["sequence", start.sequence];
     else if (["latest", "earliest", "last"].includes(start)) this.#start = start;
     else throw invalid("start", 'must be "latest", "earliest", "last", a Date or { sequence }');
+    const first = {
+      cluster: "",
+      namespace,
+      pattern,
+      headers: { ...headers },
+      start: this.#start,
+      position: this.#position,
+      ready_revision: 0,
+      revision: 0,
+      after,
+      recent: {},
+    };
+    this.#origin = { ...(checkpoint ?? first) };
+    if (checkpoint !== undefined && checkpoint !== null) {
+      checkCheckpoint(checkpoint, first);
+      [this.#start, this.#position] = [checkpoint.start, checkpoint.position];
+      this.#readyRevision = checkpoint.ready_revision;
+      // An earlier revision cannot replace the start. What is sent again is then dropped.
+      if (checkpoint.revision >= this.#startRevision()) this.#seenRevision = checkpoint.revision;
+      this.#isAheadOfPositions = true;
+    }
+    this.#progress = new ReadProgress(this.#origin);
   }
 
   params(credit: number): Params<"topics.subscribe"> {
@@ -172,14 +215,22 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     if (item.type === "truncated") return this.#checkGap(item);
     if (item.type !== "messages") return;
     sink.spend(item.messages.length);
-    if (!item.messages.length) this.#isAheadOfPositions = true;
+    this.#progress.advance(this.#unread.length, this.#readyRevision);
+    if (!item.messages.length) {
+      this.#isAheadOfPositions = true;
+      this.#progress.add({ revision: item.revision });
+    }
     // More messages of the item's own revision may still follow.
     this.#advance(item.messages.length ? item.revision - 1 : item.revision);
+    // A member can send sequences below the start to a subscription that has fallen behind.
+    const beforeStart = this.#start === "sequence" ? this.#position - 1 : 0;
     for (const message of item.messages) {
-      const position = this.#positions.get(message.topic) ?? 0;
+      const position = this.#positions.get(message.topic) ?? beforeStart;
       if (message.sequence <= position) continue;
       this.#positions.delete(message.topic);
       this.#positions.set(message.topic, message.sequence);
+      if (message.revision <= this.#origin.revision) continue;
+      this.#progress.add({ topic: message.topic, sequence: message.sequence, revision: message.revision - 1 });
       this.#unread.push({ topic: message.topic, sequence: message.sequence, revision: message.revision });
       sink.push(toMessage(message), message.payload.length + JSON.stringify(message.headers).length);
     }
@@ -187,6 +238,30 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
 
   taken(): void {
     this.#unread.shift();
+  }
+
+  checkpoint(): Checkpoint {
+    this.#progress.advance(this.#unread.length, this.#readyRevision);
+    return {
+      ...this.#origin,
+      cluster: this.#cluster,
+      start: this.#start,
+      position: this.#position,
+      ready_revision: this.#readyRevision,
+      revision: this.#progress.revision,
+      after: Object.fromEntries(this.#progress.after),
+      recent: Object.fromEntries(this.#progress.recent),
+    };
+  }
+
+  /** Throw if this cluster, at `revision`, did not make the checkpoint. */
+  #checkCluster(revision: number): void {
+    if (this.#cluster) return;
+    const saved = this.#origin;
+    this.#cluster = this.#connection.hello?.cluster ?? "";
+    if (saved.cluster && (saved.cluster !== this.#cluster || Math.max(saved.revision, saved.ready_revision) > revision)) {
+      throw invalid("checkpoint", "it is from another cluster, or from before a restore");
+    }
   }
 
   /** Return what a later run passes as `after`, to get what this one has not read. */
@@ -197,10 +272,17 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
       const progress = Math.max(this.#savedProgress, this.#seenRevision);
       saved.set(this.#progressKey, Math.min(progress, (this.#unread[0]?.revision ?? Infinity) - 1));
     }
+    const bytes = positionSize([...saved.keys()].join("")) + saved.size * POSITION_BYTES;
+    const bytesMax = Math.min(VISITOR_POSITIONS_BYTES_MAX, this.#connection.hello?.max_request_bytes ?? Infinity);
+    if (!this.#hasWarnedOfSize && (saved.size > VISITOR_POSITIONS_MAX || bytes > bytesMax)) {
+      this.#hasWarnedOfSize = true;
+      warn(`"${this.#fixed.pattern}": the positions may be too large to resume from; save the checkpoint instead`);
+    }
     return Object.fromEntries(saved);
   }
 
   recover({ code, details: { topic, first_sequence: firstSequence } }: CoordinatorError): boolean {
+    if (code === "future_revision") this.#checkCluster(0);
     if (code !== "topic_truncated" || !this.#onGap) return false;
     if (typeof topic !== "string" || typeof firstSequence !== "number") return false;
     const afterSequence = this.#positions.get(topic) ?? 0;
@@ -231,6 +313,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
 
   /** Turn a start that depends on the moment into a revision, so that a reconnect misses nothing. */
   #pinStart({ revision, clock_ms }: TopicReady): void {
+    this.#checkCluster(revision);
     this.#readyRevision ||= revision;
     if (this.#savedProgress > revision) this.#savedProgress = 0; // The cluster was restored or emptied.
     if (this.#start === "latest" || (this.#start === "time" && this.#position > clock_ms)) {
@@ -239,11 +322,14 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
   }
 
   /** Resuming from a revision before the start would deliver messages that were not asked for. */
+  #startRevision(): number {
+    if (this.#start === "revision" || this.#start === "last") return this.#position;
+    return this.#start === "time" && Object.keys(this.#origin.after).length ? this.#readyRevision : 0;
+  }
+
   #advance(seen: number): void {
-    let first = 0;
-    if (this.#start === "revision" || this.#start === "last") first = this.#position;
-    else if (this.#start === "time" && this.#givenTopics.size) first = this.#readyRevision;
-    if (seen < first || seen <= this.#seenRevision) return;
+    // Once a revision has replaced the start, every later one does.
+    if (seen <= this.#seenRevision || (!this.#seenRevision && seen < this.#startRevision())) return;
     if (this.#start === "last" && !this.#seenRevision) {
       // The initial messages have just shown that their topics exist.
       this.#positionsMax = Math.max(2 * this.#positions.size, this.#positionsMax);
@@ -300,7 +386,8 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     const { topic, firstSequence, afterSequence } = gap;
     if (this.#onGap) {
       this.#positions.set(topic, firstSequence - 1); // This moves backwards if the topic has started over.
-      return this.#onGap(gap);
+      this.#onGap(gap);
+      return this.#progress.add({ topic, sequence: firstSequence - 1 });
     }
     const details = { topic, first_sequence: firstSequence, after_sequence: afterSequence };
     throw new CoordinatorError("topic_truncated", describeGap(gap), details);

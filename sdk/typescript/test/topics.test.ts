@@ -65,3 +65,53 @@ test("saved positions continue with the first unread message", async (t) => {
   assert.deepEqual(first.positions, { [topic]: 1 });
   assert.deepEqual(payloads(await take(await topics.subscribe(topic, { after: first.positions }), 2)), ["b", "c"]);
 });
+
+test("restarts from a checkpoint give the messages of an uninterrupted subscription", async (t) => {
+  const [{ topics, connection }, other] = [await open(t), await open(t)];
+  let seed = 1;
+  const random = (below: number) => (seed = (seed * 48271) % 2147483647) % below;
+  for (const start of ["latest", "earliest", "last", new Date(1), { sequence: 2 }] as const) {
+    const [root, headers] = [unique(), { kind: "x" }];
+    let count = 0;
+    const draft = () => ({ topic: `${root}.${random(200)}`, payload: `${count++}`, headers: random(4) ? headers : {} });
+    const publish = () => connection.call("topics.publish_many", { messages: Array.from({ length: 50 }, draft) });
+    for (let round = 0; round < 5; round++) await publish();
+    const steady = await topics.subscribe(`${root}.>`, { start, headers });
+    let saved = JSON.stringify(steady.checkpoint);
+    await publish();
+    for (const payload of ["almost", "end"]) await topics.publish(`${root}.quiet`, payload, { headers });
+    const wanted: string[] = [];
+    while (wanted.at(-1) !== "end") wanted.push(...payloads(await take(steady, 1)));
+    const got: string[] = [];
+    while (got.at(-1) !== "end") {
+      const run = await other.topics.subscribe(`${root}.>`, { headers, checkpoint: JSON.parse(saved) });
+      for (let left = random(30); left && got.at(-1) !== "end"; left--) got.push(...payloads(await take(run, 1)));
+      run.close();
+      saved = JSON.stringify(run.checkpoint);
+    }
+    assert.deepEqual(got.toSorted(), wanted.toSorted());
+    assert.ok(Object.keys(JSON.parse(saved).recent).length < 70);
+  }
+});
+
+test("an unusable checkpoint is refused", async (t) => {
+  const [{ topics }, topic] = [await open(t), unique()];
+  const { checkpoint } = await topics.subscribe(topic);
+  assert.match(checkpoint.cluster, /^[\da-f]{16}$/); // As the Python SDK writes it.
+  const changes = [{ cluster: "1" }, { pattern: "a" }, { headers: { a: "b" } }, { revision: -1 }, { position: 1e9 }];
+  for (const change of changes) {
+    const refusal = { code: "invalid_request", details: { field: "checkpoint" } };
+    await assert.rejects(topics.subscribe(topic, { checkpoint: { ...checkpoint, ...change } }), refusal);
+  }
+});
+
+test("positions that can skip a quiet topic, or are too large, cause one warning each", async (t) => {
+  const [{ topics }, root] = [await open(t), unique()];
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  const after = Object.fromEntries(Array.from({ length: 8200 }, (_, index) => [`${root}.${index}`, 0]));
+  const large = await topics.subscribe(`${root}.>`, { start: "earliest", after });
+  assert.equal(mock.callCount(), 0);
+  assert.deepEqual(large.positions, large.positions);
+  for (let run = 0; run < 2; run++) await topics.subscribe(`${root}.>`, { after: {} });
+  assert.equal(mock.callCount(), 2);
+});

@@ -302,6 +302,7 @@ def use_service_watch(service_watch: ServiceWatch) -> None:
 
 def use_subscription(subscription: Subscription) -> None:
     show(
+        subscription.checkpoint,
         subscription.closed,
         subscription.gaps,
         subscription.positions,
@@ -607,7 +608,7 @@ def use_topics(topics: Topics, lock: Lock) -> None:
     show(topics.read("a", since=timedelta(1), headers={"a": "b"}))
     show(topics.last("a", headers={"a": "b"}, serializable=True, max_staleness=1.5))
     show(topics.subscribe("a", start="last", headers={"a": "b"}))
-    show(topics.subscribe("a", since=datetime.now(UTC)))
+    show(topics.subscribe("a", since=datetime.now(UTC), checkpoint=None))
     show(
         topics.subscribe(
             "a", start="earliest", position=1, after={"a": 1}, on_gap="continue", name="a", credit=1

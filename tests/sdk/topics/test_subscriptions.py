@@ -225,3 +225,69 @@ async def test_a_delay_can_be_a_timedelta(client: Client) -> None:
     """`delay` accepts a timedelta, like `since`."""
     planned = await client.topics.publish("a", "x", delay=timedelta(hours=1))
     assert [message.id for message in await client.topics.planned()] == [planned.id]
+
+
+def test_a_new_client_resumes_from_a_checkpoint(member: CoordinatorProcess) -> None:
+    """It is saved before the first message, and between the messages of one revision."""
+    with sync.Client(member.url) as client:
+        client.topics.publish("saved.a", "old")
+        with client.topics.subscribe("saved.>") as messages:
+            saved = messages.checkpoint
+        client.topics.publish_many([("saved.a", "1"), ("saved.a", "2"), ("saved.b", "3")])
+    for payload in (b"1", b"2", b"3"):
+        with (
+            sync.Client(member.url) as client,
+            client.topics.subscribe("saved.>", checkpoint=saved) as messages,
+        ):
+            assert next(messages).payload == payload
+        saved = messages.checkpoint
+
+
+async def test_a_checkpoint_stays_before_a_raised_gap(client: Client) -> None:
+    await client.topics.create("a", max_messages=1)
+    messages = await client.topics.subscribe("a").open()
+    await messages.close()
+    for payload in "123":
+        await client.topics.publish("a", payload)
+    for _ in range(2):
+        messages = client.topics.subscribe("a", checkpoint=messages.checkpoint)
+        with pytest.raises(TopicTruncated):
+            await anext(messages)
+
+
+async def test_an_unusable_checkpoint_is_refused(client: Client) -> None:
+    async with client.topics.subscribe(">") as messages:
+        saved = messages.checkpoint
+    changes = {
+        "cluster": "1",
+        "namespace": "other",
+        "pattern": "a",
+        "headers": {"a": "b"},
+        "revision": 10**9,
+        "position": 10**9,
+        "recent": {"a": -1},
+    }
+    values: list[Any] = ["text", {}, *(saved | {name: value} for name, value in changes.items())]
+    for value in values:
+        with pytest.raises(InvalidRequest) as raised:
+            await client.topics.subscribe(">", checkpoint=value).open()
+        assert raised.value.details["field"] == "checkpoint"
+
+
+async def test_risky_positions_are_logged_once(
+    client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    many = {f"t{number}": 1 for number in range(9000)}
+    cases: list[tuple[str, dict[str, Any], int]] = [
+        (">", {"after": {"a": 1}, "start": "earliest"}, 0),
+        ("a", {"after": {"a": 1}}, 0),
+        (">", {"after": {"a": 1}}, 1),
+        (">", {"after": {"a": 1}}, 0),
+        (">", {"after": many, "start": "earliest"}, 1),
+    ]
+    for pattern, options, warnings in cases:
+        caplog.clear()
+        messages = client.topics.subscribe(pattern, **options)
+        await messages.close()
+        assert messages.positions == messages.positions == options["after"]
+        assert len(caplog.records) == warnings
