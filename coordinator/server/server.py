@@ -20,6 +20,7 @@ from coordinator.net.peers.listening import bind_address
 from coordinator.net.peers.log_throttle import LogThrottle
 from coordinator.net.tls.listener import TlsListener
 from coordinator.net.tls.setup import client_credentials
+from coordinator.net.tls.sliced import SlicedTransport
 from coordinator.server.drain import drain
 from coordinator.server.http.protocol import HttpProtocol
 from coordinator.server.serving import Serving
@@ -187,14 +188,13 @@ class Server(uvicorn.Server):
         listener = TlsListener(
             bound_socket,
             credentials,
-            make,
+            lambda: SlicedTransport(make()),
             handshake_s=self._serving.limits.header_s,
             pending_max=self._serving.limits.handshakes,
             backlog=BACKLOG,
             plain=raw_error_response(InvalidRequest("this address speaks TLS: use https")),
             refuse=lambda reason: raw_error_response(PermissionDenied(reason)),
             warn=lambda text: self._rejection_log.warn(text, time.monotonic()),
-            in_turn=self._serving.node.untrusted_turns.after_backlog,
         )
         listener.start()
         return listener

@@ -91,14 +91,3 @@ async def test_the_share_does_not_shrink_when_turns_of_the_loop_take_long(monkey
         now_s += 7.5 * REST_FACTOR * SLICE_SECONDS
         timers.pop()[1]()
     assert len(done) == 1 + 8
-
-
-@pytest.mark.parametrize(("backlog", "is_overtaken"), [(5, False), (50, True)])
-async def test_new_work_waits_for_a_backlog_but_not_for_good(backlog, is_overtaken) -> None:
-    done: list[int] = []
-    turns = UntrustedTurns(lambda: len(done) * SLICE_SECONDS, lambda: 0.0)
-    for number in range(backlog):
-        turns.run("visitor", partial(done.append, number))
-    done_before = asyncio.Future[int]()
-    turns.after_backlog(lambda: done_before.set_result(len(done)))
-    assert (await done_before < backlog) == is_overtaken

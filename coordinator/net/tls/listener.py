@@ -7,9 +7,8 @@ certificate has been admitted.
 
 A handshake costs milliseconds of the thread that also runs Raft and serves established clients. So
 handshakes wait in a queue, a few start in each turn of the loop, and further connections stay in
-the kernel's backlog until the queue is empty. On the client port, they also wait for the logins of
-earlier connections, so that a member finishes what it has begun before it takes on more.
-Standbys come last, because their clients already have a member.
+the kernel's backlog until the queue is empty. Standbys come last, because their clients already
+have a member.
 """
 
 from __future__ import annotations
@@ -63,7 +62,6 @@ class TlsListener:
         plain: The reply to a client that does not speak TLS.
         refuse: Builds the reply to a rejected HTTP/1.1 client from the reason.
         warn: Called with a message for each failed or rejected connection.
-        in_turn: Calls a function once the work that precedes new handshakes is done.
     """
 
     def __init__(
@@ -78,14 +76,12 @@ class TlsListener:
         plain: bytes = b"",
         refuse: Callable[[str], bytes] = lambda reason: b"",
         warn: Callable[[str], None] = lambda text: None,
-        in_turn: Callable[[Callable[[], None]], None] = lambda work: work(),
     ) -> None:
         self.credentials = credentials
         self.make = make
         self.plain = plain
         self.refuse = refuse
         self._warn = warn
-        self._in_turn = in_turn
         self._listening = listening
         self._handshake_s = handshake_s
         self._pending_max = pending_max
@@ -167,7 +163,7 @@ class TlsListener:
     def _schedule_turn(self) -> None:
         if (self._queue or self._standbys) and not self._is_turn_scheduled:
             self._is_turn_scheduled = True
-            self._loop.call_soon(self._in_turn, self._start_handshakes)
+            self._loop.call_soon(self._start_handshakes)
 
     def _start_handshakes(self) -> None:
         self._is_turn_scheduled, started = False, 0

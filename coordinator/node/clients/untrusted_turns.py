@@ -27,8 +27,6 @@ REST_SECONDS_MAX: Final = 0.2
 """A long garbage collection during a slice must not stop logins for long."""
 PAUSES_PER_REST: Final = 8
 """A rest ends after the first of these pauses in which the member was mostly idle."""
-BACKLOG_SECONDS_MAX: Final = 0.05
-"""The most work that `after_backlog` waits for, so that visitors cannot keep others out."""
 
 
 class UntrustedTurns:
@@ -54,10 +52,7 @@ class UntrustedTurns:
         self._start_s = 0.0
         """The time that a new account is taken to have used."""
         self._spent_s = 0.0
-        self._total_s = 0.0
-        """The time that all finished slices have used."""
         self._is_busy = False
-        self._after_backlog: deque[tuple[float, Callable[[], object]]] = deque()
 
     def run(self, account: str, work: Callable[[], object]) -> None:
         """Do a bounded piece of work now, or when it is the account's turn."""
@@ -67,13 +62,6 @@ class UntrustedTurns:
         self._queues[account].append(work)
         if not self._is_busy:
             self._advance()
-
-    def after_backlog(self, work: Callable[[], object]) -> None:
-        """Do work that would add to the backlog, once that is done or after a bounded wait."""
-        if self._is_busy:
-            self._after_backlog.append((self._total_s + BACKLOG_SECONDS_MAX, work))
-        else:
-            work()
 
     def charge(self, seconds: float) -> None:
         """Add the estimated time of work that happens outside of `run`."""
@@ -99,12 +87,8 @@ class UntrustedTurns:
             self._is_busy = bool(self._order)
             if self._is_busy:
                 rest_s = min(self._spent_s * REST_FACTOR, REST_SECONDS_MAX)
-                self._total_s += self._spent_s
                 self._spent_s = 0.0
                 self._pause(rest_s / PAUSES_PER_REST, rest_s)
-            waiting = self._after_backlog
-            while waiting and (not self._is_busy or waiting[0][0] <= self._total_s):
-                asyncio.get_running_loop().call_soon(waiting.popleft()[1])
 
     def _pause(self, pause_s: float, rest_s: float) -> None:
         began_s = self._processor_clock()

@@ -310,7 +310,9 @@ def test_a_client_without_a_member_overtakes_waiting_standbys(tmp_path, run, pen
 
     async def scene() -> None:
         turns = asyncio.Queue[Callable[[], None]]()
-        async with listening(tmp_path, in_turn=turns.put_nowait, pending_max=pending_max) as one:
+        async with listening(tmp_path, pending_max=pending_max) as one:
+            start_handshakes = one.listener._start_handshakes
+            one.listener._start_handshakes = lambda: turns.put_nowait(start_handshakes)
             contexts = TlsContexts(TLS(ca=one.authority.file)).for_standbys
             standbys = greeted(one, 10, contexts.context(parse_endpoint("https://localhost")))
             await until(lambda: len(one.listener._standbys) == 10)

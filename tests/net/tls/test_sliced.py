@@ -1,0 +1,92 @@
+"""Output over TLS is counted, stays in order, and outlasts a close, on both event loops."""
+
+import asyncio
+import random
+import socket
+from contextlib import asynccontextmanager
+
+import pytest
+import uvloop
+
+from coordinator.net.tls.sliced import HIGH_BYTES, SLICE_BYTES, SlicedTransport
+from tests.net.tls.test_listener import listening
+from tests.support.waiting import until
+
+pytestmark = [
+    pytest.mark.medium,
+    pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"]),
+]
+
+DATA = random.Random(1).randbytes(4_000_000)
+
+
+class Sender(asyncio.Protocol):
+    transport = None
+
+    def __init__(self):
+        self.events = []
+
+    def connection_made(self, transport):
+        transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65_536)
+        self.transport = transport
+
+    def pause_writing(self):
+        self.events.append("paused")
+
+    def resume_writing(self):
+        self.events.append("resumed")
+
+    def connection_lost(self, exc):
+        self.events.append("lost")
+
+
+@asynccontextmanager
+async def connected(folder):
+    sender = Sender()
+    async with listening(folder) as port:
+        port.listener.make = lambda: SlicedTransport(sender)
+        reader, writer = await port.dial(port.context())
+        await until(lambda: sender.transport)
+        try:
+            yield sender, reader
+        finally:
+            writer.transport.abort()
+            await until(lambda: "lost" in sender.events)
+            assert sender.transport.is_closing()
+
+
+def test_one_large_write_is_counted_and_pauses_the_protocol(tmp_path, run):
+    async def scene():
+        async with connected(tmp_path) as (sender, reader):
+            sender.transport.write(DATA)
+            assert sender.transport.get_write_buffer_size() > len(DATA) * 3 // 4
+            assert sender.events == ["paused"]
+            assert await reader.readexactly(len(DATA)) == DATA
+            assert sender.events == ["paused", "resumed"]
+            assert sender.transport.get_write_buffer_size() == 0
+
+    run(scene())
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_all_bytes_arrive_in_order_before_the_close(tmp_path, run, seed):
+    draw = random.Random(seed)
+    sizes = (0, 1, 100, SLICE_BYTES, SLICE_BYTES + 1, HIGH_BYTES, 300_000)
+
+    async def scene():
+        async with connected(tmp_path) as (sender, reader):
+            reading = asyncio.create_task(reader.read())
+            sent = 0
+            while sent < len(DATA) // 2:
+                size = draw.choice(sizes)
+                sender.transport.write(DATA[sent : sent + size])
+                sent += size
+                if draw.random() < 0.3:
+                    await asyncio.sleep(0)
+            sender.transport.writelines((DATA[sent:-1], DATA[-1:]))
+            sender.transport.close()
+            assert sender.transport.is_closing()
+            sender.transport.write(b"too late")
+            assert await reading == DATA
+
+    run(scene())
