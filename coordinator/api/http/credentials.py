@@ -16,6 +16,7 @@ from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol.auth import USER_EMPTY
 
 if TYPE_CHECKING:
+    import asyncio
     import ssl
 
     from starlette.requests import Request
@@ -115,6 +116,12 @@ def tls_of(scope: Scope) -> ssl.SSLObject | None:
     """Return the TLS connection of a request; None for plain HTTP."""
     tls: ssl.SSLObject | None = scope.get("state", {}).get("tls")
     return tls
+
+
+def transport_of(scope: Scope) -> asyncio.Transport | None:
+    """Return the transport of a request; None if another server runs the application."""
+    slot: ConnectionSlot | None = scope.get("state", {}).get("slot")
+    return None if slot is None else slot.transport
 
 
 def count_connection(scope: Scope, caller: Caller) -> None:

@@ -44,6 +44,7 @@ from coordinator.api.http.list_reads import IF_NONE_MATCH, NOT_MODIFIED, serve_l
 from coordinator.api.http.streaming import EVENTS_TYPE, StandsStill, answer_stream
 from coordinator.api.http.targets import Parameters, path_names
 from coordinator.api.http.tracing import traced
+from coordinator.api.http.visitor_reads import answer_within_limits
 from coordinator.api.limits.untrusted import untrusted_account, wait_for_turn
 from coordinator.api.login.caller import Caller
 from coordinator.api.route import Route
@@ -135,6 +136,8 @@ class JsonRoute(APIRoute):
                 if request.method in ("POST", "PUT", "PATCH") and parameters.body is not None:
                     request = _StrictRequest(request.scope, request.receive)
                     await _check_body(request, request_type)
+                if untrusted is not None and request.method == "GET":
+                    return await answer_within_limits(request, untrusted, inner)
                 response: Response = await inner(request)
             except (CoordinatorError, HTTPException, RequestValidationError):
                 raise

@@ -14,6 +14,15 @@ if TYPE_CHECKING:
 class StreamedResponse(StreamingResponse):
     """Starlette's streaming response without anyio's task group, which leaves a reference cycle."""
 
+    async def stream_response(self, send: Send) -> None:
+        """Send the chunks of the body, and keep none of them while waiting for the next."""
+        start = {"status": self.status_code, "headers": self.raw_headers}
+        await send({"type": "http.response.start", **start})
+        async for chunk in self.body_iterator:
+            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+            del chunk
+        await send({"type": "http.response.body"})
+
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send the response."""
         writing = asyncio.create_task(self.stream_response(send))

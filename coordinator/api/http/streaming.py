@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from coordinator.api.connection import Connection
 from coordinator.api.http.conversion import to_json_in_turns
-from coordinator.api.http.credentials import caller_of, request_credential, tls_of
+from coordinator.api.http.credentials import caller_of, request_credential, tls_of, transport_of
 from coordinator.api.http.streamed_response import StreamedResponse
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
@@ -73,6 +73,7 @@ class HttpStream(Connection):
         self._deferred: deque[Callable[[], None]] = deque()
         self.buffers: UntrustedBuffers | None = None
         """Counts the queued items; None for a trusted caller."""
+        self.transport: asyncio.Transport | None = None
         self.error: CoordinatorError | None = None
         self.opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -120,13 +121,17 @@ class HttpStream(Connection):
     def _charge_buffers(self) -> None:
         if self.buffers is not None and not self.is_closed:
             size = (self._unread + self._sending) * DECODED_FACTOR
-            self.buffers.hold(self, untrusted_account(self.node, self.caller), size, size)
+            account = untrusted_account(self.node, self.caller)
+            self.buffers.hold(self, account, size, size, transport=self.transport)
 
     def room_for(self, size: int, streams: int) -> int:
-        """Return 0 while visitors have too much unread output."""
+        """Return 0 while visitors have too much unread output, unless this client keeps up."""
         if self.buffers is None:
             return streams
-        return streams if self.buffers.room(untrusted_account(self.node, self.caller)) > 0 else 0
+        account = untrusted_account(self.node, self.caller)
+        is_prompt = not (self.transport and self.transport.get_write_buffer_size())
+        fits = is_prompt and self.buffers.fits_reserve(account, size * DECODED_FACTOR)
+        return streams if fits or self.buffers.room(account) > 0 else 0
 
     def evict(self, error: Exhausted) -> None:
         """End the response without its queued items, as too much is buffered for visitors."""
@@ -171,6 +176,7 @@ class HttpStream(Connection):
                 if self.is_full and self._unread < UNREAD_MAX:
                     self._resume()
                 yield item
+                del item  # The next one may be hours away.
                 self._sending = 0
                 self._charge_buffers()
             if self.error is not None:
@@ -204,6 +210,7 @@ async def answer_stream(
     caller = await caller_of(request)
     stream = HttpStream(serving.node, caller, serving.limits, items_of(type(body)))
     stream.tls = tls_of(scope)
+    stream.transport = transport_of(scope)
     if untrusted_account(serving.node, caller):
         stream.buffers = serving.quotas.untrusted_buffers
     stream.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
@@ -238,6 +245,8 @@ async def _response_body(
             if wanted is not None:
                 plain = await to_json_in_turns(stream.node, wanted, named=True)
                 yield _encode(plain) + b"\n" if as_lines else _event(plain, wanted, position)
+                del plain
+            del item, wanted  # The next ones may be hours away.
         error = stream.error or Stopping("the stream has ended")
         fields = {"code": error.code, "message": error.message, "details": error.details}
         last = _encode({"type": "error", "error": fields})

@@ -12,6 +12,7 @@ from collections import Counter, deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol
 
+from coordinator.net.delivery import delivery_of
 from coordinator_sdk.errors import Exhausted
 
 if TYPE_CHECKING:
@@ -44,20 +45,33 @@ class _Unread:
     Attributes:
         size: Its bytes.
         recount: Makes the connection call `UntrustedBuffers.hold` again.
+        transport: The connection to the client, if it is known.
         progress_at: When the client last made progress, on the event loop's clock.
         read_since: The bytes that it has read since then.
+        delivered: The kernel's count of delivered bytes when it last showed progress.
     """
 
     size: int
     recount: Callable[[], None] | None
+    transport: asyncio.BaseTransport | None
     progress_at: float
     read_since: int = 0
+    delivered: int = 0
 
     def update(self, size: int, now: float) -> None:
         self.read_since += max(0, self.size - size)
         self.size = size
         if self.read_since >= PROGRESS_BYTES:
             self.progress_at, self.read_since = now, 0
+
+    def has_stalled(self, now: float) -> bool:
+        if now - self.progress_at < STALL_SECONDS:
+            return False
+        delivery = delivery_of(self.transport)
+        if delivery.total_bytes - self.delivered >= PROGRESS_BYTES:
+            self.delivered = delivery.total_bytes
+            self.progress_at = now - delivery.idle_ms / 1000
+        return now - self.progress_at >= STALL_SECONDS
 
 
 class UntrustedBuffers:
@@ -85,6 +99,7 @@ class UntrustedBuffers:
         size: int,
         unread: int = 0,
         recount: Callable[[], None] | None = None,
+        transport: asyncio.BaseTransport | None = None,
     ) -> None:
         """Set what a connection buffers; this may evict any connection, including this one.
 
@@ -94,6 +109,7 @@ class UntrustedBuffers:
             size: All of its buffered bytes.
             unread: How many of them are output.
             recount: Calls this again, if the output can shrink without such a call.
+            transport: The transport that carries the output.
         """
         output = self._unread.get(holder)
         self.release(holder)
@@ -104,7 +120,7 @@ class UntrustedBuffers:
         self.total += size
         if unread:
             now = asyncio.get_running_loop().time()
-            self._unread[holder] = output = output or _Unread(unread, recount, now)
+            self._unread[holder] = output = output or _Unread(unread, recount, transport, now)
             output.update(unread, now)
             self._unread_by_account[account] += unread
             self._unread_total += unread
@@ -127,6 +143,15 @@ class UntrustedBuffers:
     def room(self, account: str) -> int:
         """Return how much more output an account may get; one item of any size if it is above 0."""
         return min(self._room_of_user(account), self._room_in_total(account))
+
+    def fits_reserve(self, account: str, size: int) -> bool:
+        """Return whether a connection that has read everything may get an item without `room`.
+
+        An item takes at most half of the remaining reserve, so that smaller ones still fit.
+        """
+        limits = self._limits
+        reserve = min(limits.visitor_buffer_bytes_per_user // 4, limits.visitor_buffer_bytes // 16)
+        return 2 * size <= self.room(account) + reserve
 
     def _room_of_user(self, account: str) -> int:
         return self._limits.visitor_buffer_bytes_per_user // 2 - self._unread_by_account[account]
@@ -163,11 +188,11 @@ class UntrustedBuffers:
 
     def _evict_stalled(self) -> None:
         """Evict clients that do not read, the largest first, as far as others need the room."""
-        stalled_at = asyncio.get_running_loop().time() - STALL_SECONDS
+        now = asyncio.get_running_loop().time()
         sizes = {
             holder: output.size
             for holder, output in self._unread.items()
-            if output.progress_at <= stalled_at
+            if output.has_stalled(now)
         }
         for holder in sorted(sizes, key=sizes.__getitem__, reverse=True):
             account, _ = self._held[holder]

@@ -6,6 +6,7 @@ disconnected. A request whose upgrade is not accepted is served as an ordinary o
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -14,6 +15,7 @@ import httptools
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
 from coordinator.api.field_rules import invalid
+from coordinator.net.delivery import lag_of
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, RequestTooLarge
 
 if TYPE_CHECKING:
@@ -128,7 +130,15 @@ class HttpAdapter(HttpToolsProtocol, ABC):
         """Start the timer that closes the connection unless the client reads again."""
         super().pause_writing()
         if self._stall_timer is None:
-            self._stall_timer = self.loop.call_later(self._limits.silence_s, self.transport.abort)
+            self._watch_reading()
+
+    def _watch_reading(self, lag_before: float = math.inf) -> None:
+        lag = lag_of(self.transport)
+        if lag >= lag_before:
+            self.transport.abort()
+        else:
+            seconds = self._limits.silence_s
+            self._stall_timer = self.loop.call_later(seconds, self._watch_reading, lag)
 
     def resume_writing(self) -> None:
         """Cancel the stall timer, as the client reads again."""

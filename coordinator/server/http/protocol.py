@@ -221,7 +221,8 @@ class HttpProtocol(HttpAdapter):
 
     def _charge_buffers(self) -> None:
         size = self._body_bytes + self._unread_bytes
-        self._serving.quotas.untrusted_buffers.hold(self, self._account, size, self._unread_bytes)
+        buffers = self._serving.quotas.untrusted_buffers
+        buffers.hold(self, self._account, size, self._unread_bytes, transport=self.transport)
 
     def pause_writing(self) -> None:
         """Count the response that an untrusted caller has not read."""

@@ -443,7 +443,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             size += (max(self.in_flight, 0) + self.backlog.count) * ANY_REQUEST_BYTES
             unread = self.output.unread_bytes
         buffers = self._serving.quotas.untrusted_buffers
-        buffers.hold(self, account, size + unread, unread, self.charge_buffers)
+        buffers.hold(self, account, size + unread, unread, self.charge_buffers, self.transport)
 
     def evict(self, error: Exhausted) -> None:
         """Close, as too much is buffered for untrusted callers."""

@@ -11,6 +11,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.limits.large_changes import SMALL_BYTES
+from coordinator.net.delivery import lag_of
 from coordinator.server.websocket.handshake import frame_head, header_of
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
 from coordinator.server.websocket.slow_links import TEXT_PARTS, text_parts
@@ -157,7 +158,9 @@ class Output:
         if self.account:
             shared_room = self._buffers.room(self.account)
             if shared_room <= 0:
-                return 0
+                is_prompt = not self._connection.transport.get_write_buffer_size()
+                fits = is_prompt and self._buffers.fits_reserve(self.account, size * streams)
+                return streams if fits else 0
             room = min(room, shared_room)
         if self._connection.named is None:  # The streams share one copy of the item.
             return streams
@@ -189,16 +192,16 @@ class Output:
     def start_stall(self) -> None:
         """Note how much is unread at the moment when the client starts to count as slow."""
         self._stalled_s = 0.0  # It had caught up, even if no interval ended at that moment.
-        self._stalled_bytes = self._connection.transport.get_write_buffer_size()
+        self._stalled_bytes = lag_of(self._connection.transport)
 
     def stalled_seconds(self, interval_s: float) -> float:
         """Return for how long a slow client has read nothing; call it after every interval."""
         if not self._connection.is_full:
             self._stalled_s = 0.0
             return 0.0
-        size = self._connection.transport.get_write_buffer_size()
-        self._stalled_s = self._stalled_s + interval_s if size >= self._stalled_bytes else 0.0
-        self._stalled_bytes = size
+        lag = lag_of(self._connection.transport)
+        self._stalled_s = self._stalled_s + interval_s if lag >= self._stalled_bytes else 0.0
+        self._stalled_bytes = lag
         return self._stalled_s
 
     # ------------------------------------------------------------- ending

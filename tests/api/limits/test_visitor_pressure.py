@@ -19,6 +19,7 @@ from tests.api.limits.visitors import MIB, bearer, outcome, publish_to_many, sit
 from tests.api.people import ROOT, ask
 from tests.support.member import Running
 from tests.support.named import NamedSocket, named_socket
+from tests.support.platforms import needs_linux
 from tests.support.users import PASSWORD, Guarded
 from tests.support.waiting import until
 
@@ -40,8 +41,8 @@ def record_peak(
     """Record a size after each call of a method."""
     sizes, inner = [0], getattr(owner, method)
 
-    def recorded(*arguments: Any) -> None:
-        inner(*arguments)
+    def recorded(*arguments: Any, **options: Any) -> None:
+        inner(*arguments, **options)
         sizes.append(read())
 
     monkeypatch.setattr(owner, method, recorded)
@@ -207,7 +208,84 @@ async def test_sockets_that_are_not_read_make_way(
         monkeypatch.setattr(untrusted_buffers, "STALL_SECONDS", 0.1)
         await ask(member, ROOT, TopicPublish("default", "users.al", b"small"))
         assert await next_payload(reader) == "small"
+        await publish_large(member)  # This does not fit the reserve.
+        assert await next_payload(reader) == LARGE
         assert max(totals) <= MIB
+
+
+def use_up_the_room(member: Running) -> Callable[[], None]:
+    """Charge ``al`` for unread output, as slow pages would; return a function that frees it."""
+    buffers, slow_pages = member.serving.quotas.untrusted_buffers, object()
+    size = buffers.room("user al")
+    buffers.hold(slow_pages, "user al", size, size)
+    return lambda: buffers.release(slow_pages)
+
+
+@pytest.mark.usefixtures("patient")
+async def test_slow_pages_do_not_delay_a_prompt_one_with_the_same_login(tmp_path: Path) -> None:
+    async with (
+        site(tmp_path, visitor_buffer_bytes_per_user=2 * MIB) as server,
+        AsyncExitStack() as stack,
+    ):
+        member = server.member
+        use_up_the_room(member)
+        (prompt,) = await subscribers(stack, server, 1)
+        await prompt.call("topics.listen", {"pattern": "users.al"})
+        events = await http_get(stack, server, "signals")
+        await events.readuntil(b"\r\n\r\n")
+        await ask(member, ROOT, TopicPublish("default", "users.al", b"small"))
+        assert await next_payload(prompt) == "small"
+        headers = bearer(await server.token("root"))
+        async with named_socket(member.port, additional_headers=headers) as root:
+            await root.call("topics.signal", {"topic": "users.al", "payload": "typing"})
+        assert (await prompt.next(2))["item"]["type"] == "signals"
+        await events.readuntil(b"typing")
+
+
+async def http_get(stack: AsyncExitStack, server: Guarded, what: str) -> asyncio.StreamReader:
+    raw = await stack.enter_async_context(server.member.raw())
+    raw.send(
+        f"GET /v1/topics/users.al/{what} HTTP/1.1\r\nhost: localhost\r\n"
+        f"authorization: Bearer {await server.token('al')}\r\n\r\n".encode()
+    )
+    return raw.reader
+
+
+@pytest.mark.usefixtures("patient")
+async def test_a_large_http_response_waits_for_room(tmp_path: Path) -> None:
+    async with (
+        site(tmp_path, visitor_buffer_bytes_per_user=2 * MIB) as server,
+        AsyncExitStack() as stack,
+    ):
+        buffers = server.member.serving.quotas.untrusted_buffers
+        for _ in range(2):
+            await publish_large(server.member)
+        free_the_room = use_up_the_room(server.member)
+        response = await http_get(stack, server, "messages?limit=2")
+        await until(lambda: buffers._waiting, deadline=20)
+        free_the_room()
+        assert b" 200 " in await response.readline()
+        await response.readexactly(2 * len(LARGE))
+
+
+@needs_linux("TCP_INFO")
+async def test_reading_from_the_kernels_buffer_counts_as_progress() -> None:
+    """The size of the output in the process stays the same meanwhile."""
+    loop = asyncio.get_running_loop()
+    with (
+        sockets.create_server(("127.0.0.1", 0)) as listener,
+        sockets.create_connection(listener.getsockname()) as client,
+    ):
+        transport, _ = await loop.connect_accepted_socket(asyncio.Protocol, listener.accept()[0])
+        try:
+            output = untrusted_buffers._Unread(MIB, None, transport, progress_at=0)
+            assert output.has_stalled(100)
+            transport.write(bytes(2 * untrusted_buffers.PROGRESS_BYTES))
+            client.recv(MIB)
+            await until(lambda: not output.has_stalled(100), deadline=20)
+            assert output.has_stalled(200) or output.has_stalled(300)
+        finally:
+            transport.abort()
 
 
 @pytest.mark.usefixtures("patient")

@@ -22,7 +22,7 @@ from tests.drill.visitors.site import BROADCAST_TOPIC, Site
 AUDIENCE = 300
 MESSAGE = b"x" * 1_000_000
 _ENCODED = base64.b64encode(MESSAGE)
-UNCOUNTED_BYTES = 100 << 10
+UNCOUNTED_BYTES = 128 << 10
 """The output of a TLS connection that no limit counts, according to docs/reference/settings.md."""
 PATIENCE_SECONDS = 90
 RECEIVED = "received"
