@@ -169,7 +169,7 @@ class Replay:
         """
         self.revision = max(revision, self.revision)
         for topic, sequence in positions.items():
-            if sequence > self.positions.get(topic, 0):
+            if sequence > self.positions.get(topic, self._position_min):
                 self.positions[topic] = sequence
         self._close_round()
 

@@ -112,6 +112,21 @@ def test_starting_at_a_sequence_reports_removed_messages(bench):
     assert [sequence for _, sequence in bench.seen(future)] == [7]
 
 
+def test_the_starting_sequence_holds_after_falling_behind(bench):
+    """A topic that appears later starts at that sequence too."""
+    subscription = bench.subscribe(">", start="sequence", position=3)
+    bench.settle()
+    bench.publish("a")
+    bench.settle()
+    subscription.outlet.set_full(True)
+    bench.publish("a")
+    bench.publish("a")
+    bench.settle()
+    subscription.outlet.set_full(False)
+    bench.settle()
+    assert bench.seen(subscription) == [("a", 3)]
+
+
 @pytest.mark.parametrize("count", [1, 2, 3, 17, 100])
 def test_starting_at_a_revision_delivers_later_messages(bench, count):
     """Exactly the messages with a higher revision are delivered, from every topic."""
