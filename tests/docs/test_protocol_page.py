@@ -1,6 +1,8 @@
 """The manual's WebSocket subscribers, which use no SDK, run as they are printed."""
 
 import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -119,5 +121,6 @@ def test_the_subscriber_stops_if_its_request_is_too_large(programs: Path) -> Non
     program = program.replace(
         '"after": {}', '"after": {f"builds.{n:036}": 1 for n in range(48000)}'
     )
-    with pytest.raises(SystemExit):
-        exec(program, {})
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=40)
+    assert done.returncode == 1
+    assert b"1009" in done.stderr

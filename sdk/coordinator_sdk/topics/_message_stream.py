@@ -129,10 +129,8 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         positions, items, headers = self.point.positions, self.items, self.body.headers
         progress = self._progress
         read_earlier = self._read_earlier
-        # A member can send sequences below the start to a subscription that has fallen behind.
-        before_start = self.body.position - 1 if self.body.start == topics.SEQUENCE else 0
         for message in messages:
-            position = positions.pop(message.topic, before_start)
+            position = positions.pop(message.topic, 0)
             if message.sequence <= position:
                 positions[message.topic] = position
                 self.owed += 1
@@ -202,6 +200,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             )
             return
         self._progress.add_gap(gap)
+        self._progress.advance(len(self.items) + 1)
         if self.on_gap is not None:
             self.on_gap(gap)
 

@@ -222,10 +222,8 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     }
     // More messages of the item's own revision may still follow.
     this.#advance(item.messages.length ? item.revision - 1 : item.revision);
-    // A member can send sequences below the start to a subscription that has fallen behind.
-    const beforeStart = this.#start === "sequence" ? this.#position - 1 : 0;
     for (const message of item.messages) {
-      const position = this.#positions.get(message.topic) ?? beforeStart;
+      const position = this.#positions.get(message.topic) ?? 0;
       if (message.sequence <= position) continue;
       this.#positions.delete(message.topic);
       this.#positions.set(message.topic, message.sequence);
@@ -387,6 +385,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     if (this.#onGap) {
       this.#positions.set(topic, firstSequence - 1); // This moves backwards if the topic has started over.
       this.#onGap(gap);
+      this.#progress.advance(this.#unread.length, this.#readyRevision);
       return this.#progress.add({ topic, sequence: firstSequence - 1 });
     }
     const details = { topic, first_sequence: firstSequence, after_sequence: afterSequence };
