@@ -198,6 +198,27 @@ def test_briefly_held_locks_are_listed(tab: Tab, client: Client) -> None:
     expect(tab.fact("history")).to_contain_text("Released")
 
 
+def test_contended_locks_come_first_without_moving_rows(tab: Tab, client: Client) -> None:
+    """Waiters decide the order when the page opens and on request, but not as they come and go."""
+    with client.locks.lock("audit"):
+        pass
+    names = tab.content.get_by_role("table").get_by_role("link")
+    with client.locks.lock("ledger"):
+        with client.locks.lock("stock"):
+            waiter = wait_in_line(client, "stock", None)
+            tab.open("locks")
+            expect(names).to_have_text(["stock", "audit", "ledger"])
+        waiter.join(20)
+        waiter = wait_in_line(client, "ledger", None)
+        expect(cell(tab, "ledger", "Waiting")).to_have_text("1")
+        expect(cell(tab, "stock", "Waiting")).to_have_text("0")
+        expect(names).to_have_text(["stock", "audit", "ledger"])
+        tab.content.get_by_role("button", name="Name").click()
+        tab.content.get_by_role("button", name="contended").click()
+        expect(names).to_have_text(["ledger", "audit", "stock"])
+    waiter.join(20)
+
+
 def test_a_service_is_found_by_any_tag_and_by_address(tab: Tab, client: Client) -> None:
     """The filter covers tags that the list omits, and the search leads to the instance."""
     tags = [*(f"customer-{number}" for number in range(30)), "prod"]

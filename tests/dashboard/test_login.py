@@ -184,8 +184,37 @@ def test_a_revoked_permission_clears_the_page(tab: Tab, guarded: ClusterProcess)
         tab.shows("You do not have permission to view this")
 
 
+def test_search_reports_a_lost_quorum_and_recovers(browser: Browser) -> None:
+    """Its permission check needs a leader. The results appear once there is one again."""
+    with running_cluster() as cluster, tab_of(browser, cluster.urls[0]) as tab:
+        with Client(*cluster.urls, connect_timeout=60) as client:
+            client.topics.publish("kept", b"1")
+            client.auth.init(ROOT_PASSWORD)
+        tab.page.goto(f"{tab.url}/#/topics")
+        log_in(tab, "root", ROOT_PASSWORD)
+        tab.shows("kept")
+        tab.page.keyboard.press("Control+k")
+        results = tab.page.get_by_role("listbox")
+        expect(results).to_contain_text("Log out")
+        for member in cluster.members[1:]:
+            member.kill()
+        tab.page.get_by_role("combobox", name="Command").fill("kept")
+        expect(tab.fact("search-outage")).to_be_visible()
+        cluster.members[1].start()
+        expect(results).to_contain_text("kept")
+        expect(tab.fact("search-outage")).to_have_count(0)
+
+
+RECORD_OUTAGES = """() => {
+  window.sawOutage = false;
+  new MutationObserver(() => {
+    window.sawOutage ||= Boolean(document.querySelector("[data-outage], .beside.stale"));
+  }).observe(document.body, { subtree: true, childList: true, attributes: true });
+}"""
+
+
 def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
-    """An open page has its cookie renewed before it expires, and keeps working without a prompt."""
+    """An open page has its cookie renewed in time, and shows neither a prompt nor an outage."""
     with (
         running(options=["--auth-token", "jwt,ttl=12s"]) as server,
         tab_of(browser, server.url) as tab,
@@ -195,6 +224,9 @@ def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
         tab.page.goto(f"{tab.url}/#/topics")
         log_in(tab, "root", ROOT_PASSWORD)
         tab.is_live()
+        # With the date fixed, even a busy machine reconnects promptly. Timers keep running.
+        tab.page.evaluate("() => { const now = Date.now(); Date.now = () => now; }")
+        tab.page.evaluate(RECORD_OUTAGES)
         seen = {tab.page.context.cookies()[0]["value"]}
         for number in range(3):
             with tab.page.expect_response("**/v1/auth/renew") as renewed:
@@ -206,6 +238,7 @@ def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
             tab.shows(f"after.renewal.{number}")
             tab.is_live()
         assert len(seen) == 4
+        assert not tab.page.evaluate("window.sawOutage")
         expect(tab.page.get_by_role("dialog", name="Log in")).to_have_count(0)
 
 

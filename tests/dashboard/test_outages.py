@@ -139,7 +139,8 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
 
 def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> None:
     """With two of three members down every page, even a new one, first says what is lost and what
-    to do; it shows the survivor's data, and recovers by itself with a quorum."""
+    to do; it shows the survivor's data, and recovers by itself with a quorum. Without
+    authentication, Search works as long as one member does."""
     with running_cluster() as cluster:
         leader = cluster.leader()
         survivor, other = (member for member in cluster.members if member is not leader)
@@ -167,6 +168,9 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             late.go("overview")
             late.shows("1 of 3 members is reachable. The cluster has no quorum.")
             assert late.violations() == []
+            late.page.keyboard.press("Control+k")
+            late.page.get_by_role("combobox", name="Command").fill("kept")
+            expect(late.page.get_by_role("listbox")).to_contain_text("kept")
             leader.spawn()
             for page in (tab, late):
                 expect(page.page.locator("[data-outage]")).to_have_count(0, timeout=40_000)
@@ -179,3 +183,4 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             leader.kill()
             silent = tab.page.locator("[data-outage='silent']")
             expect(silent).to_contain_text("No member has responded")
+            expect(late.fact("search-outage")).to_be_visible()

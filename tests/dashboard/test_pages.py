@@ -366,6 +366,17 @@ def test_every_page_has_an_empty_state(browser: Browser, cluster: ClusterProcess
             tab.shows(words, re.compile(r"coordctl |client\."))
 
 
+def test_an_empty_list_names_its_namespace(browser: Browser, cluster: ClusterProcess) -> None:
+    """Otherwise, the whole cluster would appear to be empty."""
+    namespace = "nobody-is-here"
+    with tab_of(browser, cluster.urls[0]) as tab:
+        tab.open(query=f"?namespace={namespace}")
+        expect(tab.content.locator(".cards p", has_text=namespace)).to_have_count(4)
+        for panel in ("services", "locks", "elections", "topics", "schedules", "config", "waits"):
+            tab.go(panel)
+            expect(tab.content.locator(".empty p").first).to_contain_text(namespace)
+
+
 def test_truncated_text_can_be_read_in_full(tab: Tab, client: Client) -> None:
     """An instance's reason is shown in full above the list; truncated text is shown on a click."""
     reason = "the database does not answer: " + "connection timed out, " * 8

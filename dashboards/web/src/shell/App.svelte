@@ -61,7 +61,7 @@
   Skip to content
 </a>
 <Navigation isOpen={isMenuOpen} close={() => (isMenuOpen = false)} />
-<div class="beside" class:stale={cluster.connection === "disconnected"}>
+<div class="beside" class:stale={cluster.isSilent}>
   <TopBar openMenu={() => (isMenuOpen = true)} />
   <Notices />
   <main id="content" tabindex="-1" data-panel={place.panel} bind:this={main}>

@@ -14,7 +14,7 @@
   const DRILL = "/manual/docs/howto/drills.html#lost-quorum";
 
   const isLeaderless = $derived(cluster.isLive && cluster.leaderlessMs > 0);
-  const isSilent = $derived(cluster.connection === "disconnected" && cluster.sample !== null);
+  const isSilent = $derived(cluster.isSilent && cluster.sample !== null);
   const isRaft = $derived(!cluster.sample || !logSystem(cluster.sample));
   const own = $derived(cluster.hello?.member_name);
   const sinceMs = $derived(cluster.heardAt - cluster.leaderlessMs);

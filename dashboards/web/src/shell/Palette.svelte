@@ -30,6 +30,12 @@
   let problem = $state("");
   /** Whether to choose the first entry as soon as the results arrive. */
   let isDecided = false;
+  /** Why names cannot be searched now; empty if they can. */
+  const outage = $derived.by(() => {
+    if (cluster.isSilent) return "no member responds";
+    // Only the permission check needs a leader.
+    return cluster.leaderlessMs && session.isOn ? "this member has no leader" : "";
+  });
 
   const commands = $derived.by(() => {
     const commands: Command[] = allowedPanels().map((panel) => ({
@@ -71,6 +77,11 @@
   $effect(() => {
     const wanted = text;
     if (!wanted) return;
+    if (outage) {
+      answer = { text: "", found: [] };
+      isDecided = false;
+      return;
+    }
     const timer = setTimeout(() => void look(wanted), PAUSE_MS);
     return () => clearTimeout(timer);
   });
@@ -108,7 +119,7 @@
     } else if (event.key === "Enter") {
       event.preventDefault();
       // A fast typist presses Enter before the search results arrive: wait for them.
-      if (text && answer.text !== text && !chosen && cluster.isLive) isDecided = true;
+      if (text && answer.text !== text && !chosen && cluster.isLive && !outage) isDecided = true;
       else run(shown[chosen]);
     }
   }
@@ -150,8 +161,10 @@
     {/each}
   </ul>
   <p class="small hint" role="status">
-    {#if problem}The search failed: {problem}
-    {:else if text && answer.text === text && !shown.length}No results for “{text}”.{/if}
+    {#if outage}<span data-fact="search-outage">Searching by name is unavailable, because {outage}.</span>
+    {:else if text && answer.text !== text}Searching…
+    {:else if problem}The search failed: {problem}
+    {:else if text && !shown.length}No results for “{text}” {place.inNamespace}.{/if}
   </p>
 </dialog>
 

@@ -18,7 +18,7 @@
     live: "Live",
     login: "Not logged in",
     connecting: "Connecting",
-    disconnected: "Disconnected",
+    disconnected: "Reconnecting",
   };
   const state = $derived(stateNow());
   const hasHistory = $derived(cluster.epoch > 0 && panelOf(place.panel)?.isLiveOnly !== true);
@@ -27,6 +27,7 @@
   /** The state of the connection and the cluster. It is green only while every member is working. */
   function stateNow(): { tone: "ok" | "warn" | "bad"; words: string; detail?: string } {
     const { connection, sample, unreachable } = cluster;
+    if (cluster.isSilent) return { tone: "warn", words: "Disconnected" };
     if (connection !== "live") return { tone: "warn", words: WORDS[connection] };
     if (cluster.leaderlessMs || (sample && !cluster.hasLeader)) {
       if (health.ownStall) return { tone: "bad", words: "Member not serving" };
@@ -50,7 +51,7 @@
     <span aria-hidden="true">{!cluster.isLive ? "○" : state.tone === "ok" ? "●" : "▲"}</span>
     {state.words}{#if state.detail}<span class="detail">: {state.detail}</span>{/if}
   </p>
-  {#if cluster.connection === "disconnected" && cluster.heardAt}
+  {#if cluster.isSilent && cluster.heardAt}
     <span class="warn small detail" title={cluster.reason}>last update {span(ticking.now - cluster.heardAt)} ago</span>
   {/if}
   <dl>

@@ -15,6 +15,8 @@ const WATCH_RETRY_MS = 1_000;
 const REFUSED_RETRY_MS = 5_000;
 /** A shorter disconnection, such as a failover, does not hide the actions and their open forms. */
 const RECONNECT_MS = 5_000;
+/** A shorter disconnection, such as the one that renews a login, is not shown as an outage. */
+const OUTAGE_MS = 2_000;
 
 class Cluster {
   connection = $state<Connection>("connecting");
@@ -32,6 +34,7 @@ class Cluster {
   readonly client: Unconfirmed = new PageConnection((header) => this.#seen(header));
 
   #latest: Header | null = null;
+  #disconnectedAt = $state(0);
 
   constructor() {
     this.client.subscribe(() => this.#stateChanged());
@@ -43,6 +46,11 @@ class Cluster {
 
   get isLive(): boolean {
     return this.connection === "live";
+  }
+
+  /** Whether the connection was lost, and could not be replaced promptly. */
+  get isSilent(): boolean {
+    return this.connection === "disconnected" && ticking.now - this.#disconnectedAt >= OUTAGE_MS;
   }
 
   get hasLeader(): boolean {
@@ -75,6 +83,7 @@ class Cluster {
 
   /** Connect with a password, or with the present cookie. `connection` and `reason` show the outcome. */
   logIn(credentials?: Credentials): void {
+    this.#disconnectedAt = Date.now();
     this.client.login(credentials).catch(() => undefined);
   }
 
@@ -120,6 +129,7 @@ class Cluster {
   }
 
   #disconnected(reason: string): void {
+    if (this.isLive) this.#disconnectedAt = Date.now();
     this.connection = this.epoch ? "disconnected" : "connecting";
     this.reason = reason;
   }

@@ -72,6 +72,11 @@ class Place {
     return this.rest.join("/");
   }
 
+  /** The words with which an empty list names its namespace, because others may not be empty. */
+  get inNamespace(): string {
+    return `in the namespace “${this.namespace}”`;
+  }
+
   /** The text in the page's filter. */
   get wanted(): string {
     return this.filters.get("filter") ?? "";

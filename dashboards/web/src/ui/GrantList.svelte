@@ -5,6 +5,7 @@
   import { count } from "../lib/format";
   import { holdersOf, withRecent, type Holder, type Kind } from "../lib/grants";
   import { holderName } from "../lib/holders";
+  import { place } from "../state/place.svelte";
   import { hideReleasedLocks } from "../state/resolved";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
@@ -22,19 +23,35 @@
       .map((info) => ({ info, ...kind.grantOf(info) }))
       .filter((grant) => grant.holder || grant.shared),
   );
+  /** The locks that had waiters when the list was loaded, or when the user last asked. A live set would move rows. */
+  let contended = $state.raw(new Set<string>());
+  const hasLocks = $derived(kind.domain === "locks" && answer.value !== undefined);
+  $effect.pre(() => {
+    if (hasLocks) untrack(raiseContended);
+  });
   // Rows are sorted by name, so that a busy lock keeps its place. Free locks must not bury the long-held ones.
   const items = $derived.by(() => {
     const before = recent.length ? untrack(() => ticking.now) - LONG_HELD_MS : 0;
     const longHeld = held.filter((grant) => holdersOf(grant).some(({ since_ms }) => since_ms < before));
-    const first = new Set(longHeld.map(({ name }) => name));
+    const longHeldNames = new Set(longHeld.map(({ name }) => name));
+    const rank = ({ name }: Info) => (contended.has(name) ? 0 : longHeldNames.has(name) ? 1 : 2);
     const all = withRecent(held.map(({ info }) => info), recent);
-    return all.sort((a, b) => Number(first.has(b.name)) - Number(first.has(a.name)) || (a.name < b.name ? -1 : 1));
+    return all.sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
   });
   const free = $derived(items.length - held.length);
   const waiting = $derived(held.reduce((sum, grant) => sum + grant.waiting, 0));
   hideReleasedLocks((name) =>
     kind.domain === "locks" && answer.value ? holdersOf(held.find((grant) => grant.name === name)) : undefined,
   );
+
+  function raiseContended(): void {
+    contended = new Set(held.filter((grant) => grant.waiting).map(({ name }) => name));
+  }
+
+  function showContendedFirst(): void {
+    place.filter(`sort-${kind.noun}`, "");
+    raiseContended();
+  }
 
   function wordsOf(info: Info): string[] {
     return holdersOf(kind.grantOf(info)).flatMap((party) => [holderName(party), party.owner]);
@@ -48,4 +65,8 @@
   {columns}
   {wordsOf}
   about={kind.about(held.length, waiting) + (free ? ` Also showing ${count(free)} recently used.` : "")}
-/>
+>
+  {#snippet controls()}
+    {#if hasLocks && items.length}<button type="button" onclick={showContendedFirst}>Show contended first</button>{/if}
+  {/snippet}
+</Listing>

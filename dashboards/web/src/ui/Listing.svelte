@@ -37,6 +37,8 @@
     isOfCluster?: boolean;
     /** The detail page; omitted if the caller handles a URL with a name. */
     detail?: Snippet<[T]>;
+    /** Controls that are shown before the filter. */
+    controls?: Snippet;
   }
 
   let {
@@ -51,6 +53,7 @@
     command = "",
     isOfCluster = false,
     detail,
+    controls,
   }: Props = $props();
 
   const NAME: Column<T> = { title: "Name", kind: "name", value: ({ name }) => name };
@@ -75,7 +78,7 @@
 {:else}
   <Head {title}>
     {#snippet summary()}{#if of.value}{about}{/if}{/snippet}
-    {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{/snippet}
+    {#snippet actions()}{@render controls?.()}<Filter label="Filter {title.toLowerCase()}" />{/snippet}
   </Head>
   <Card>
     <List
@@ -88,7 +91,7 @@
       problems={({ name }) => problemsOf(domain, name)}
       label={title}
       {noun}
-      none="{none}{isOfCluster ? '' : ' in this namespace'}."
+      none="{none}{isOfCluster ? '' : ` ${place.inNamespace}`}."
       {command}
     />
   </Card>

@@ -21,7 +21,8 @@
   <Card title="Register a service">
     <div class="stack">
       <p>
-        No service has an instance now. <a href={href("services")}>Earlier ones</a> stay listed after their programs end.
+        No service {place.inNamespace} has an instance now.
+        <a href={href("services")}>Earlier ones</a> stay listed after their programs end.
         To register one, run this command in a terminal:
       </p>
       <pre class="pre" data-fact="first-service">{command}</pre>

@@ -16,7 +16,7 @@
   items={elections}
   nameOf={({ name }) => name}
   total={elections.length === 1 ? "election" : "elections"}
-  empty="No elections are active."
+  empty="No elections are active"
 >
   {#snippet detail({ leader, waiting })}
     {#if waiting}<span class="dim">{count(waiting)} waiting ·</span>{/if}

@@ -31,7 +31,7 @@
   counted={locks.length}
   total="held"
   isByName
-  empty="No locks are held."
+  empty="No locks are held"
 >
   {#snippet detail({ holder, holders, shared, waiting, last })}
     {#if waiting}<span class="dim">{count(waiting)} waiting ·</span>{/if}

@@ -36,7 +36,7 @@
     items={services}
     nameOf={({ service }) => service}
     total={services.length === 1 ? "service" : "services"}
-    empty="No services are registered."
+    empty="No services are registered"
   >
     {#snippet detail(service)}
       {@const { statuses, instances } = service}

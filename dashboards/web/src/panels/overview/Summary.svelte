@@ -4,7 +4,7 @@
 
   import { count } from "../../lib/format";
   import { health, toneOf } from "../../state/health.svelte";
-  import { href } from "../../state/place.svelte";
+  import { href, place } from "../../state/place.svelte";
   import type { Resource } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Loaded from "../../ui/Loaded.svelte";
@@ -57,7 +57,7 @@
       </ul>
       {#if items.length > SHOWN}<a class="small" href={href(panel)}>{count(items.length - SHOWN)} more</a>{/if}
     {:else}
-      <p class="dim">{empty}</p>
+      <p class="dim">{empty} {place.inNamespace}.</p>
     {/if}
   </Loaded>
 </Card>

@@ -16,7 +16,7 @@
   nameOf={({ topic }) => topic}
   total={topics.length === 1 ? "topic" : "topics"}
   isByName
-  empty="No topics exist."
+  empty="No topics exist"
 >
   {#snippet detail({ messages, bytes })}<span class="dim">{plural(messages, "message")} · {size(bytes)}</span>{/snippet}
 </Summary>

@@ -3,7 +3,7 @@
   import type { ScheduleInfo } from "coordinator-sdk/protocol";
 
   import { count, plural } from "../../lib/format";
-  import { href } from "../../state/place.svelte";
+  import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
@@ -60,7 +60,7 @@
     columns={COLUMNS}
     label="Schedules"
     noun="schedule"
-    none="There are no schedules in this namespace."
+    none="There are no schedules {place.inNamespace}."
     command={'@client.schedules.every("0 3 * * *", "nightly-report")'}
   />
 </Card>

@@ -104,7 +104,7 @@
     columns={COLUMNS}
     label="Services"
     noun="service"
-    none="No services are registered in this namespace."
+    none="No services are registered {place.inNamespace}."
     command="coordctl service register example 10.0.0.5:8080"
   />
 </Card>

@@ -68,7 +68,7 @@
     columns={COLUMNS}
     label="Topics"
     noun="topic"
-    none="There are no topics in this namespace."
+    none="There are no topics {place.inNamespace}."
     command={`coordctl topic publish orders.created '{"id": 1}'`}
   />
 </Card>

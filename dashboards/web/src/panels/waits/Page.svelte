@@ -3,7 +3,7 @@
   import { plural, span } from "../../lib/format";
   import { withOwner } from "../../lib/holders";
   import { panelOf } from "../../state/panels";
-  import { href } from "../../state/place.svelte";
+  import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
@@ -99,7 +99,7 @@
         {/if}
       {:else}
         <Empty command="coordctl lock nightly-report -- sleep 60" lead="To see a wait, run this command in two terminals:">
-          There are no waits to show.
+          There are no waits to show {place.inNamespace}.
         </Empty>
       {/if}
     </Card>
