@@ -6,6 +6,7 @@
 #   nghttp2-client h2load, a load of HTTP/2 for the gRPC port, and the native loads of `make bench-peers`
 #   golang-cfssl cfssl and cfssljson, whose certificates must work too
 #   curl, jq     the shell scripts of the manual
+#   sudo, python3 commands that coordctl runs as another user
 #   postgresql   servers for tests; none is started
 set -eu
 
@@ -17,10 +18,12 @@ command -v h2load >/dev/null 2>&1 || missing="$missing nghttp2-client"
 command -v cfssljson >/dev/null 2>&1 || missing="$missing golang-cfssl"
 command -v curl >/dev/null 2>&1 || missing="$missing curl"
 command -v jq >/dev/null 2>&1 || missing="$missing jq"
+command -v sudo >/dev/null 2>&1 || missing="$missing sudo"
+[ -x /usr/bin/python3 ] || missing="$missing python3"
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
 
 if [ -z "$missing" ]; then
-    echo "system-deps: a browser, etcdctl, h2load, cfssl, curl, jq and PostgreSQL are there, nothing to do"
+    echo "system-deps: a browser, etcdctl, h2load, cfssl, curl, jq, sudo, Python and PostgreSQL are there, nothing to do"
     exit 0
 fi
 if ! command -v apt-get >/dev/null 2>&1; then

@@ -209,7 +209,7 @@ class Child:
         """
         self._steps[number] = {
             pid
-            for pid, row in self._tree.running().items()
+            for pid, row in self._tree.running(is_stopping=number in GROUP_SIGNALS).items()
             if number == signal.SIGTERM or not row.ignores(number)
         }
 
@@ -220,11 +220,22 @@ class Child:
                 with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, number)
 
+    def _warn_of_forbidden(self) -> None:
+        """Name the processes that may not be signalled; a signal to their group hides that."""
+        for pid in self._tree.running():
+            with contextlib.suppress(OSError):  # Not even a closed stderr may prevent the stop.
+                try:
+                    os.kill(pid, 0)
+                except PermissionError:
+                    notify(f"Warning: no permission to signal process {pid}; it may keep running")
+
     def send(self, number: int, *, only_to_child: bool = False) -> None:
         """Forward a signal to the command."""
         self._note_signal(number)
         if number in KEYBOARD_SIGNALS and not self._has_group:
             return  # The terminal has sent it.
+        if number in (signal.SIGINT, signal.SIGTERM):
+            self._warn_of_forbidden()
         self.was_signalled = True
         with contextlib.suppress(ProcessLookupError, PermissionError):
             if self._has_group and number in GROUP_SIGNALS and not only_to_child:
@@ -238,6 +249,7 @@ class Child:
     async def stop(self, kill_after: float) -> None:
         """Stop the command's processes, with SIGKILL after ``kill_after`` seconds."""
         self.was_signalled = True
+        self._warn_of_forbidden()
         await self._tree.stop(kill_after)
         self._is_stopped = True
         await self._process.wait()

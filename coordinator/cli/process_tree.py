@@ -2,6 +2,7 @@
 
 A command consists of the child process and those of its descendants that are in the child's
 session. A process that starts a session of its own is a daemon, and leaves the command for good.
+The exception is a session in which ``su``, ``runuser`` or ``sudo`` runs a step and waits for it.
 
 The watchdog runs this file as a program, so it imports only the standard library.
 """
@@ -35,15 +36,32 @@ class Entry(NamedTuple):
         return bool(self.ignored >> (number - 1) & 1)
 
 
-def _is_in_session(pid: int, session: int) -> bool:
+def _is_in_session(pid: int, session: int | None) -> bool:
     try:
-        return os.getsid(pid) == session
+        return os.getsid(pid) == (pid if session is None else session)
     except OSError:  # The process has just ended.
         return False
 
 
-def read_proc(session: int) -> dict[int, Entry]:
-    """Read a session's processes from Linux's /proc; container images often lack ``ps``."""
+def _program(pid: int) -> bytes:
+    try:
+        return Path(f"/proc/{pid}/comm").read_bytes().strip()
+    except OSError:  # The process has just ended, or this is not Linux.
+        return b""
+
+
+def _step_sessions(pid: int) -> list[int]:
+    """Return the sessions that a process has started in order to run a step as another user."""
+    program = _program(pid)
+    if program not in (b"su", b"runuser", b"sudo"):
+        return []
+    leaders = [leader for leader, row in read_proc(None).items() if row.parent == pid]
+    # A second sudo process leads sudo's session, so any other leader is a daemon.
+    return [leader for leader in leaders if program != b"sudo" or _program(leader) == program]
+
+
+def read_proc(session: int | None) -> dict[int, Entry]:
+    """Read a session's processes, or all session leaders, from /proc; containers lack ``ps``."""
     table = {}
     with contextlib.suppress(OSError):
         for name in os.listdir("/proc"):
@@ -87,9 +105,14 @@ class ProcessTree:
         self._root = pid
         self._session = session
         self._known = [pid]
+        self._stopping_sessions: set[int] = set()
 
-    def running(self) -> dict[int, Entry]:
-        """Return the processes that are running, with parents before their children."""
+    def running(self, *, is_stopping: bool = False) -> dict[int, Entry]:
+        """Return the processes that are running, with parents before their children.
+
+        What ``su`` leaves behind is a daemon, unless a signal has ended ``su``. So with
+        ``is_stopping``, the sessions of the current steps stay in the command until they are empty.
+        """
         if self._root in self._known:  # Afterward, its ID may belong to another process.
             with contextlib.suppress(OSError):
                 self._session = os.getsid(self._root)
@@ -102,11 +125,23 @@ class ProcessTree:
         ]:
             found |= {pid: table.pop(pid) for pid in more}
         self._known = list(found)
+        sessions = [session for pid in found for session in _step_sessions(pid)]
+        sessions += self._stopping_sessions.difference(sessions)
+        while sessions:
+            session = sessions.pop(0)
+            steps = read_proc(session)
+            if not steps:
+                self._stopping_sessions.discard(session)
+            elif is_stopping:
+                self._stopping_sessions.add(session)
+            sessions += [inner for pid in steps for inner in _step_sessions(pid)]
+            found |= steps
         return {pid: row for pid, row in found.items() if not row.is_zombie}
 
     def send(self, number: int) -> None:
         """Send each process a signal; parents come first, so that a script starts no next step."""
-        outside_group = [pid for pid, row in self.running().items() if row.group != self._root]
+        running = self.running(is_stopping=True)
+        outside_group = [pid for pid, row in running.items() if row.group != self._root]
         for target in (-self._root, *outside_group):
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.kill(target, number)

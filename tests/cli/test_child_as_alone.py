@@ -4,11 +4,13 @@ import contextlib
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from signal import SIGHUP, SIGINT, SIGKILL, SIGTERM, SIGUSR1
 from uuid import uuid4
@@ -17,13 +19,15 @@ import psutil
 import pytest
 
 from tests.support.ctl import Ctl, environment
-from tests.support.platforms import needs_linux
+from tests.support.platforms import needs_linux, socket_folder
 from tests.support.terminal import Terminal
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 PROGRAM = shlex.join([sys.executable, "-IS", str(Path(__file__).with_name("child_program.py"))])
+SYSTEM_PYTHON = "/usr/bin/python3"
+"""Another user may be unable to read the checkout and its interpreter."""
 SERVICE_MANAGER = """
 import os, signal, sys
 for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
@@ -140,6 +144,7 @@ class Row:
         line: The command line, in which ``{}`` stands for the script with or without coordctl.
         on_terminal: Whether the line is typed at a terminal.
         outlives_script: Whether the step still runs after the script has ended.
+        switches_user: Whether it runs programs as another user. Alone, those can outlive the job.
     """
 
     script: str
@@ -149,6 +154,7 @@ class Row:
     line: str = "exec {}"
     on_terminal: bool = False
     outlives_script: bool = False
+    switches_user: bool = False
 
 
 ROWS = {
@@ -213,11 +219,46 @@ ROWS = {
 }
 MARKS = {"nohup-daemon": [needs_linux("the signals that another process ignores")]}
 
+SU = "su nobody -s /bin/sh -c"
+RUNUSER = "runuser nobody -s /bin/sh -c"
+SUDO = "sudo -n -u nobody sh -c"
+STEP = '"step launches; exit"; exit'
+as_nobody = partial(Row, switches_user=True)
+# sudo starts a session only on a terminal.
+typed_as_nobody = partial(as_nobody, line="{}", on_terminal=True)
+ROWS |= {
+    "su-loss": as_nobody(f"{SU} {STEP}", lose_lock, 143, "SIGTERM"),
+    "su-sigterm": as_nobody(
+        f"exec {SU} {STEP}", to_group(SIGTERM), 143, "SIGTERM", outlives_script=True
+    ),
+    "su-sigkill": as_nobody(f"{SU} {STEP}", kill_job, 137),
+    "su-has-left-a-daemon": as_nobody(
+        f'{SU} "nohup daemon &"; step; exit', lose_lock, 143, "SIGTERM"
+    ),
+    "runuser-sigkill": as_nobody(f"{RUNUSER} {STEP}", kill_job, 137),
+    "sudo-loss": as_nobody(f"{SUDO} {STEP}", lose_lock, 143, "SIGTERM"),
+    "sudo-terminal-sigkill": typed_as_nobody(f"{SUDO} {STEP}", kill_job, 137),
+    "sudo-terminal-su-sigkill": typed_as_nobody(f"sudo -n {SU} {STEP}", kill_job, 137),
+}
+
+
+@pytest.fixture
+def shared_folder() -> Iterator[Path]:
+    """A folder in which the user ``nobody`` can run `child_program`."""
+    programs = ("su", "runuser", "sudo", "setpriv", SYSTEM_PYTHON)
+    if os.geteuid() != 0 or not all(map(shutil.which, programs)):
+        pytest.skip(f"needs root and {', '.join(programs)}")
+    with socket_folder() as name:
+        Path(name).chmod(0o777)
+        Path(shutil.copy(Path(__file__).with_name("child_program.py"), name)).chmod(0o644)
+        yield Path(name)
+
 
 @contextlib.contextmanager
 def started(row: Row, ctl: Ctl, folder: Path, lock: str | None) -> Iterator[Job]:
     """Start a row's script, wait for its processes, and end them all after the block."""
-    script = re.sub(r"\b(step|daemon)\b(?!-)", lambda role: f"{PROGRAM} {role[0]}", row.script)
+    program = f"{SYSTEM_PYTHON} -IS child_program.py" if row.switches_user else PROGRAM
+    script = re.sub(r"\b(step|daemon)\b(?!-)", lambda role: f"{program} {role[0]}", row.script)
     (folder / "script").write_text(f"echo $PPID >parent-pid; echo $$ >script-pid\n{script}\n")
     kill_after = "100ms" if row.action is kill_job else "10m"
     prefix = ctl.command("lock", lock, f"--kill-after={kill_after}", "--") if lock else []
@@ -245,12 +286,20 @@ def started(row: Row, ctl: Ctl, folder: Path, lock: str | None) -> Iterator[Job]
         yield job
 
 
-@pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "coordctl"])
 @pytest.mark.parametrize(
-    "row", [pytest.param(row, id=name, marks=MARKS.get(name, [])) for name, row in ROWS.items()]
+    ("row", "is_alone"),
+    [
+        pytest.param(row, way == "alone", id=f"{name}-{way}", marks=MARKS.get(name, []))
+        for name, row in ROWS.items()
+        for way in (["coordctl"] if row.switches_user else ["alone", "coordctl"])
+    ],
 )
-def test_a_command_behaves_as_alone(ctl: Ctl, tmp_path: Path, row: Row, is_alone: bool) -> None:
+def test_a_command_behaves_as_alone(
+    ctl: Ctl, tmp_path: Path, row: Row, is_alone: bool, request: pytest.FixtureRequest
+) -> None:
     """The same signals arrive, the same processes survive, and the exit status is the same."""
+    if row.switches_user:
+        tmp_path = request.getfixturevalue("shared_folder")
     lock = None if is_alone else uuid4().hex
     has_daemon = "daemon" in row.script or "launches" in row.script
     with started(row, ctl, tmp_path, lock) as job:
@@ -277,6 +326,21 @@ def test_a_command_behaves_as_alone(ctl: Ctl, tmp_path: Path, row: Row, is_alone
         if has_daemon:
             (tmp_path / "finish-daemon").touch()
             block_until("the daemon's own end", (tmp_path / "daemon.finished").exists)
+
+
+@pytest.mark.parametrize("action", [lose_lock, to_process(SIGTERM)], ids=["loss", "sigterm"])
+def test_a_process_that_may_not_be_signalled_is_named(
+    ctl: Ctl, shared_folder: Path, action: Action
+) -> None:
+    """Without the capability to kill, root is like a user whose command calls sudo."""
+    line = "exec setpriv --bounding-set=-kill --inh-caps=-kill {}"
+    row = as_nobody(f'{SUDO} "step; exit"', action, 143, line=line)
+    with started(row, ctl, shared_folder, uuid4().hex) as job:
+        step = job.read("step-pid")
+        action(job)
+        block_until("the warning", lambda: step in re.findall(r"\w+", job.read("errors")))
+        (shared_folder / "finish").touch()
+        job.status()
 
 
 def test_sigint_stops_a_command_that_a_script_started_in_the_background(
