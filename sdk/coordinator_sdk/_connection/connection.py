@@ -454,7 +454,9 @@ class ClusterConnection(LoopBound):
             serving_at = self.renewals.renewed_at
             if self.conversation.has_slow_call(at):
                 self.renewals.renew_early(at, SLOW_CALL_SECONDS)
-        is_stuck = self.conversation.stuck(at, serving_at, detects_stalls=detects_stalls)
+        is_stuck = self.conversation.stuck(
+            at, serving_at, detects_stalls=detects_stalls, heard_at=self.heartbeat.heard_at
+        )
         is_stuck = is_stuck or self.renewals.is_failing
         # A sole URL may lead to the same member again, so only a lease at risk justifies leaving.
         is_at_risk = self.renewals.is_about_to_fail(at)

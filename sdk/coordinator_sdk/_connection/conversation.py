@@ -706,15 +706,25 @@ class Conversation:
         cutoff = now - SLOW_CALL_SECONDS
         return any(one.mode != NO_RETRY and one.sent_at <= cutoff for one in self._calls.values())
 
-    def stuck(self, now: float, serving_at: float = 0.0, *, detects_stalls: bool = False) -> bool:
+    def stuck(
+        self,
+        now: float,
+        serving_at: float = 0.0,
+        *,
+        detects_stalls: bool = False,
+        heard_at: float = 0.0,
+    ) -> bool:
         """Whether the member has left calls unanswered for too long; counts a move for each.
 
-        The wait restarts at ``serving_at``, when the member was last known to serve.
+        The wait restarts at ``serving_at``, when the member was last known to serve. A member that
+        has been silent since ``heard_at`` may be frozen, and must not use up a stream's timeout.
         """
         is_stuck = False
+        has_time = (self._policy.deadline or NEVER) > STUCK_OPENING_SECONDS
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
-            if detects_stalls and call.stream is not None and call.mode != CHANGE:
+            is_opening = call.stream is not None and call.mode != CHANGE
+            if detects_stalls and is_opening and (has_time or heard_at > call.sent_at):
                 limit = max(limit, STUCK_OPENING_SECONDS)
             waited = now - max(call.sent_at, self._unhindered_since)
             if call.mode == NO_RETRY or waited < limit:

@@ -672,6 +672,15 @@ def test_a_stream_keeps_its_place_at_a_busy_member_that_detects_stalls(wire: Wir
     assert wire.session.stuck(wire.now + 17, detects_stalls=True)
 
 
+def test_a_stream_with_a_short_timeout_waits_only_for_a_member_that_responds() -> None:
+    wire = Wire(RetryPolicy(deadline=8))
+    wire.connect()
+    wire.session.open(EventStream(kv.Watch(b"a"), 10))
+    wire.session.take(wire.now)
+    assert not wire.session.stuck(wire.now + 7, detects_stalls=True, heard_at=wire.now + 3)
+    assert wire.session.stuck(wire.now + 5, detects_stalls=True, heard_at=wire.now)
+
+
 def test_a_member_that_works_off_a_backlog_of_streams_is_not_stuck(wire: Wire) -> None:
     """It is stuck only once its late answers stop."""
     for key in (b"a", b"b", b"c"):

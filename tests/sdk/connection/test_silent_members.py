@@ -284,3 +284,14 @@ def test_a_slow_call_moves_a_holder_unless_its_member_is_known_to_serve(fault: s
             assert client.endpoint == members[2].url
 
     play(scene)
+
+
+def test_a_frozen_member_does_not_use_up_the_timeout_of_a_stream():
+    async def scene(members: list[Member]) -> None:
+        async with Client(members[1].url, members[2].url, spread="none", timeout=8) as client:
+            del members[2].node.cluster.relay.receivers[RELAY_NAME]
+            members[1].host.pause(20)
+            async with client.kv.watch("key"):
+                assert client.endpoint != members[1].url
+
+    play(scene)
