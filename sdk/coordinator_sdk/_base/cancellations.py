@@ -43,4 +43,5 @@ def _cancel(task: asyncio.Task[Any], msg: object = None) -> bool:
 
 def _restore(task: asyncio.Task[Any]) -> None:
     """End the reference cycle, so that the task is freed as promptly as any other."""
-    del task.cancel
+    if getattr(task.cancel, "__func__", None) is _cancel:  # A mock may have replaced it.
+        del task.cancel

@@ -11,6 +11,7 @@ import gc
 import weakref
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -248,3 +249,11 @@ async def test_a_counted_task_is_freed_without_a_garbage_collection() -> None:
         assert reference() is None
     finally:
         gc.enable()
+
+
+async def test_a_counted_task_may_end_while_its_cancel_is_mocked() -> None:
+    task = asyncio.create_task(asyncio.sleep(0))
+    count_cancellations(task)
+    with mock.patch.object(task, "cancel") as cancel:
+        await task
+        assert task.cancel is cancel
