@@ -27,6 +27,7 @@ from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.locks import check_set
 from coordinator_sdk.protocol.tickets import (
+    _SESSION_ENDED,
     CANCELLED,
     EXPIRED,
     GRANTED,
@@ -45,7 +46,6 @@ if TYPE_CHECKING:
     from coordinator.state.grants.queue import GrantQueue
     from coordinator_sdk.protocol.kv import Guard
 
-SESSION_ENDED = "the session has ended"
 NAMESPACE_REMOVED = "its namespace was removed"
 FOLLOW_AFTER_SECONDS = 0.05
 """A grant that is held for longer gets a stream, which reports its end to the client."""
@@ -144,7 +144,7 @@ class TicketFollower:
         state = self.queue.ticket(view, request.namespace, request.name, request.ticket)
         if state.state == RELEASED and not state.reason:
             if view.get(records.key(self._session)) is None:
-                state.reason = SESSION_ENDED
+                state.reason = _SESSION_ENDED
                 if self.state == QUEUED:
                     state.state = EXPIRED
             elif request.namespace in self.connection.node.machine.removing:

@@ -10,7 +10,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.grants import SESSION_ENDED
 from coordinator.api.http.routes import answer_json
 from coordinator.api.http.waiting import waiting
 from coordinator.api.route import WaitingRoute
@@ -22,7 +21,7 @@ from coordinator_sdk.errors import (
     OutcomeUnknown,
     SessionNotFound,
 )
-from coordinator_sdk.protocol.tickets import EXPIRED, GRANTED, QUEUED, TicketState
+from coordinator_sdk.protocol.tickets import _SESSION_ENDED, EXPIRED, GRANTED, QUEUED, TicketState
 
 if TYPE_CHECKING:
     from fastapi import Request, Response
@@ -78,7 +77,7 @@ async def _serve(
 
 def _refusal(body: Any, state: TicketState) -> CoordinatorError:
     """Build the error for a ticket that has ended."""
-    if state.reason == SESSION_ENDED:
+    if state.reason == _SESSION_ENDED:
         session = f"{body.session:016x}"
         return SessionNotFound(f"session {session} has ended", session=session)
     kind = AcquireTimeout if state.state == EXPIRED else Conflict

@@ -38,7 +38,15 @@ from ..errors import (
 )
 from ..protocol.cluster import GRANTS
 from ..protocol.kv import Guard
-from ..protocol.tickets import _SDK_TICKET, GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
+from ..protocol.tickets import (
+    _SDK_TICKET,
+    _SESSION_ENDED,
+    GRANTED,
+    HELD_KINDS,
+    HOLDS_MAX,
+    QUEUED,
+    TicketState,
+)
 from ..sessions import LOST, Session, session_or_ttl
 from .callers import ThreadCaller, has_ended, waits_for
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
@@ -62,6 +70,10 @@ OWNER_PREFIX_BYTES_MAX = 200
 
 _serial = count(1)
 FREE, _WAITING, HELD, _RELEASING = "free", "waiting", "held", "releasing"
+
+
+class _SessionEndedInQueue(AcquireTimeout, SessionLost, code=""):
+    """The session ended before the grant; programs catch this under either name."""
 
 
 def may_ask_again(error: CoordinatorError) -> bool:
@@ -535,7 +547,8 @@ class Grant(Held, WarnsIfUnused):
             what = "it" if len(self._names) == 1 else repr(common)
             why = f": an enclosing block holds {what}{self._advice(holder)}"
         within = "" if timeout is None else f" within {timeout:g} s"
-        return AcquireTimeout(f"{self._full_name} was not granted{within}{why}", name=self.name)
+        kind = _SessionEndedInQueue if reason == _SESSION_ENDED else AcquireTimeout
+        return kind(f"{self._full_name} was not granted{within}{why}", name=self.name)
 
     # ------------------------------------------------------------- ticket updates
 

@@ -18,6 +18,8 @@ EXPIRED = "expired"
 """The ticket's deadline passed, or its session ended, before the grant."""
 RELEASED = "released"
 """The grant has ended; ``reason`` says how."""
+_SESSION_ENDED = "the session has ended"
+"""The ``reason`` of a ticket that ended with its session; clients match this text."""
 _SDK_TICKET = "sdk-"
 """Begins the tickets of clients that retry by request id; their end needs no record."""
 HOLDS_MAX = 32
