@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
 from ._base.argument_errors import shows_usage
-from ._base.arguments import check_seconds, to_seconds
+from ._base.arguments import check_seconds, to_seconds, warn_of_override
 from ._base.unused_warnings import AsyncOnly, ExplainsAttributes, warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
@@ -179,7 +179,7 @@ class Client(AsyncOnly, ExplainsAttributes):
                 it.
             timeout: Seconds after which a call fails, including all its retries; None for no limit.
             namespace: The namespace of services, locks, elections, jobs and topics.
-            retry: The retry policy; the default policy retries until ``timeout``.
+            retry: The retry policy; it retries until ``timeout``, unless it has its own deadline.
             on_event: Called with each `ClientEvent`, such as a disconnect or a lost session. An
                 ordinary function runs in its own thread, an asynchronous one in the client's event
                 loop.
@@ -202,7 +202,9 @@ class Client(AsyncOnly, ExplainsAttributes):
             )
         self._spread = spread
         self._grace = to_seconds(grace, "grace")
-        self._policy = RetryPolicy(deadline=timeout) if retry is None else retry
+        self._policy = (retry or RetryPolicy())._with_timeout(timeout)
+        if timeout not in (RetryPolicy().deadline, self._policy.deadline):
+            warn_of_override("timeout=", "the deadline of retry=")
         self._connect_timeout = connect_timeout
         self._endpoints = endpoints_of(endpoints)
         self._namespace = namespace

@@ -5,11 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from weakref import WeakValueDictionary
 
-from ._base.arguments import Duration, check_ttl, to_milliseconds, to_seconds, to_str_dict
+from ._base.arguments import (
+    Duration,
+    check_ttl,
+    to_milliseconds,
+    to_seconds,
+    to_str_dict,
+    warn_of_override,
+)
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._connection.calls import LEAVE_SECONDS, call_for, note_failure
 from ._connection.connection import ClusterConnection, now
@@ -302,6 +310,8 @@ def session_or_ttl(session: OpenSession | None, ttl: Duration) -> Session | floa
             f"session: expected a session from `client.sessions.open`, got {session!r}",
             field="session",
         )
+    if ttl not in (DEFAULT_TTL, session.ttl, timedelta(seconds=session.ttl)):
+        warn_of_override("ttl=", "the TTL of session=")
     return session
 
 

@@ -4635,7 +4635,7 @@ class Client:
                 it.
             timeout: Seconds after which a call fails, including all its retries; None for no limit.
             namespace: The namespace of services, locks, elections, jobs and topics.
-            retry: The retry policy; the default policy retries until ``timeout``.
+            retry: The retry policy; it retries until ``timeout``, unless it has its own deadline.
             on_event: Called with each `ClientEvent`, such as a disconnect or a lost session. An
                 ordinary function runs in its own thread, an asynchronous one in the client's event
                 loop.

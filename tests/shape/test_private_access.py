@@ -62,10 +62,12 @@ INTERFACE = [
     ),
     Allowed("cache", "_reach", "A synchronous client connects within the timeout of a first call."),
     Allowed("locks", "_lost_locks", "A fork or a new event loop forgets them with the sessions."),
+    Allowed("picker", "_awaits_worker", "Calls by name share this rule with the agent's DNS."),
     Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
     Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
     Allowed("_connection", "_path _read_file", "A connection follows its credential's file."),
+    Allowed("client", "_with_timeout", "A retry policy without a deadline takes the timeout."),
     Allowed("_base", "_factory", "A decorator creates a new grant for each call."),
     Allowed(
         "testing",
@@ -83,7 +85,7 @@ INTERFACE = [
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
         "protocol._filters protocol._positions "
         "config._document_type config._unknown_fields web._run_channel _explain _utf8_of "
-        "_refusal_reason _SDK_TICKET _with_source",
+        "_refusal_reason _SDK_TICKET _SESSION_ENDED _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),
 ]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import logging
 import time
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
@@ -246,3 +248,9 @@ def check_timeout(timeout: Duration | None, name: str = "timeout") -> float | No
         InvalidRequest: It is neither.
     """
     return to_seconds(timeout, name)
+
+
+@functools.cache
+def warn_of_override(ignored: str, winner: str) -> None:
+    """Warn once that an argument has no effect because of another."""
+    logging.getLogger("coordinator_sdk").warning("%s is ignored in favor of %s", ignored, winner)

@@ -5,7 +5,8 @@ Pure: randomness is passed in.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import copy
+from dataclasses import dataclass, fields
 from datetime import timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -180,6 +181,10 @@ class MemberListSink(Sink):
         self._rotation.learn(url for member in result.members for url in member.client_urls)
 
 
+_OMITTED_DEADLINE = float("30")
+"""Recognized by identity, so that the field is a plain number that `dataclasses.replace` keeps."""
+
+
 def _seconds(value: Duration) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else value
 
@@ -192,7 +197,8 @@ class RetryPolicy:
     keeps its request id, so that it is applied at most once.
 
     Attributes:
-        deadline: Seconds after which a call fails; None for no limit.
+        deadline: Seconds after which a call fails; None for no limit. If it is omitted, the
+            client's ``timeout`` applies.
         base: The first pause, in seconds; it doubles with each attempt.
         cap: The longest pause, in seconds.
         jitter: Whether each pause is drawn between zero and its length, so that clients that lost
@@ -202,7 +208,7 @@ class RetryPolicy:
             leader, and other clients wait for ``deadline``.
     """
 
-    deadline: float | None = 30.0
+    deadline: float | None = _OMITTED_DEADLINE
     base: float = 0.05
     cap: float = 5.0
     jitter: bool = True
@@ -210,7 +216,7 @@ class RetryPolicy:
 
     def __init__(
         self,
-        deadline: Duration | None = 30.0,
+        deadline: Duration | None = _OMITTED_DEADLINE,
         base: Duration = 0.05,
         cap: Duration = 5.0,
         jitter: bool = True,
@@ -221,6 +227,26 @@ class RetryPolicy:
         for name, value in durations.items():
             object.__setattr__(self, name, None if value is None else _seconds(value))
         object.__setattr__(self, "jitter", jitter)
+
+    def __getstate__(self) -> list[object]:
+        values = [getattr(self, field.name) for field in fields(self)]
+        return [*values, self.deadline is _OMITTED_DEADLINE]  # Earlier releases skip the last item.
+
+    def __setstate__(self, state: list[object]) -> None:
+        for field, value in zip(fields(self), state, strict=False):
+            object.__setattr__(self, field.name, value)
+        if state[len(fields(self)) :] == [True]:
+            object.__setattr__(self, "deadline", _OMITTED_DEADLINE)
+
+    def _with_timeout(self, timeout: float | None) -> RetryPolicy:
+        """Return this policy with a client's timeout as its deadline, unless it has its own."""
+        if self.deadline is not _OMITTED_DEADLINE or timeout == self.deadline:
+            return self
+        policy = copy.copy(self)  # A subclass may have its own constructor and attributes.
+        if hasattr(self, "__dict__"):
+            vars(policy).update(vars(self))
+        object.__setattr__(policy, "deadline", timeout)
+        return policy
 
     def pause(
         self, attempt: int, random: Callable[[], float], longest: Duration = float("inf")

@@ -94,7 +94,7 @@ function compareNumbers(a: bigint[], b: bigint[]): number {
   return 0;
 }
 
-function warnOnce(subject: string, advice: string): void {
+export function warnOnce(subject: string, advice: string): void {
   if (warned.has(subject)) return;
   if (warned.size >= WARNINGS_MAX) warned.clear();
   warned.add(subject);

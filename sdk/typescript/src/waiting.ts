@@ -2,6 +2,7 @@
 
 import type { Context } from "./context.ts";
 import { CoordinatorError, hasCode } from "./errors.ts";
+import { warnOnce } from "./filters.ts";
 import { EXPLAIN_MS, type GrantOptions, type Kind, Ticket } from "./grants.ts";
 import { checkSession, type RenewedSession, type SessionPool } from "./sessions.ts";
 import { abortable, at, backoff, checkDuration, now, sleep } from "./time.ts";
@@ -23,6 +24,7 @@ export async function acquire(
 ): Promise<Ticket> {
   checkDuration("timeoutMs", timeoutMs);
   const given = checkSession(own);
+  if (given && ttlMs && ttlMs !== given.ttlMs) warnOnce("ttlMs is ignored", " in favor of the TTL of the given session");
   signal?.throwIfAborted();
   context.sessions.closing.throwIfAborted();
   const deadline = now() + (timeoutMs ?? Infinity);

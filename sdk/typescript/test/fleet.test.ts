@@ -596,6 +596,17 @@ test("a subscription keeps its place at a busy member", async (t) => {
   assert.notEqual(client.connection.hello, hello);
 });
 
+test("a TTL that a given session overrides is reported once", async (t) => {
+  const { urls, pass, register } = simulate(t);
+  const client = await register(urls);
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  const [session] = await Promise.all([client.sessions.open(), pass(100)]);
+  for (const [ttlMs, warnings] of [[undefined, 0], [session.ttlMs, 0], [3000, 1], [4000, 1]]) {
+    await Promise.all([client.locks.request("lock", { session, ttlMs }, () => {}), pass(100)]);
+    assert.equal(mock.callCount(), warnings);
+  }
+});
+
 test("a blocked event loop does not use up the timeout of connecting, and is named if it lasts", async (t) => {
   const { urls, pass, block } = simulate(t);
   const connecting = connect({ endpoints: urls });
