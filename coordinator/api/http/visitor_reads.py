@@ -17,15 +17,21 @@ async def answer_within_limits(
     """Answer a GET request; a response that does not fit is built again once there is room."""
     serving, transport = request.app.state.serving, transport_of(request.scope)
     buffers, account = serving.quotas.untrusted_buffers, untrusted_account(serving.node, caller)
+
+    def fits(size: int) -> bool:
+        return bool(buffers.room(account) > 0 or buffers.fits_reserve(account, size))
+
     while True:
         response = await answer(request)
         size = len(getattr(response, "body", b""))  # A stream counts its own items.
-        if size <= SMALL_BYTES or buffers.room(account) > 0 or buffers.fits_reserve(account, size):
+        if size <= SMALL_BYTES or fits(size):
             return response
         del response
-        while buffers.defer(account, (retry := asyncio.Event()).set):
+        while not fits(size):
+            retry = asyncio.Event()
+            buffers.defer(account, retry.set)
             await retry.wait()
             if transport is not None and transport.is_closing():
                 return Response()
-            if buffers.room(account) > 0:
+            if fits(size):
                 await wait_for_turn(serving.node, caller)  # Else all would build theirs at once.

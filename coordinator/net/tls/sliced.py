@@ -7,15 +7,18 @@ What remains uncounted is TCP's high-water mark of 64 KiB, and two slices.
 """
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final, cast
+
+from coordinator.net.delivery import lag_of
 
 SLICE_BYTES: Final = 32_768
 """Two full TLS records. Smaller slices cost more system calls, and larger ones more memory."""
 HIGH_BYTES: Final = 65_536
 CLOSE_SECONDS: Final = 30.0
-"""How long a client may take to read the rest after `close`, as in asyncio's TLS shutdown."""
+"""How long a client may read nothing of the remaining output after `close`."""
 
 Data = bytes | bytearray | memoryview
 
@@ -133,6 +136,14 @@ class SlicedTransport(asyncio.Protocol):
         if self.is_closing():
             return
         if self._slices:
-            self._close_timer = asyncio.get_running_loop().call_later(CLOSE_SECONDS, self.abort)
+            self._await_reader()
         else:
             self._tls.close()
+
+    def _await_reader(self, lag_before: float = math.inf) -> None:
+        lag = lag_of(cast("Any", self))
+        if lag >= lag_before:
+            self.abort()
+        else:
+            loop = asyncio.get_running_loop()
+            self._close_timer = loop.call_later(CLOSE_SECONDS, self._await_reader, lag)

@@ -221,8 +221,9 @@ class HttpProtocol(HttpAdapter):
 
     def _charge_buffers(self) -> None:
         size = self._body_bytes + self._unread_bytes
-        buffers = self._serving.quotas.untrusted_buffers
-        buffers.hold(self, self._account, size, self._unread_bytes, transport=self.transport)
+        self._serving.quotas.untrusted_buffers.hold(
+            self, self._account, size, self._unread_bytes, self._count_unread, self.transport
+        )
 
     def pause_writing(self) -> None:
         """Count the response that an untrusted caller has not read."""
@@ -230,8 +231,12 @@ class HttpProtocol(HttpAdapter):
         caller = self._slot.caller if self._slot is not None else None
         caller = caller or Caller(origin=origin_of({"client": self.client}))
         self._account = untrusted_account(self._serving.node, caller)
-        # The application may have the next response or event ready.
-        self._unread_bytes = 2 * self.transport.get_write_buffer_size()
+        self._count_unread()
+
+    def _count_unread(self) -> None:
+        # While a request is in progress, the application may have the next response or event ready.
+        copies = 1 if self.cycle is None or self.cycle.response_complete else 2
+        self._unread_bytes = copies * self.transport.get_write_buffer_size()
         self._charge_buffers()
 
     def resume_writing(self) -> None:

@@ -723,9 +723,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _room(self) -> int:
         """Return how many more requests may be in flight; negative if none may start at all."""
-        if self._is_closing or self.is_full or not self.is_greeted:
+        if self._is_closing or not self.is_greeted:
             return -FEW
-        room = self.limits.in_flight - self.in_flight
+        room = (0 if self.is_full else self.limits.in_flight) - self.in_flight
         return room if self.named is None else self.named.limit_room(room)
 
     def _take_share(self) -> None:
@@ -744,13 +744,13 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Pause reading while no more requests can be taken; else continue with the buffer."""
         if self._is_closing or self.is_closed:
             return
-        backlog = self.backlog
-        is_blocked = self.is_full or self._is_held or backlog.is_full or self.screening is not None
-        is_blocked = is_blocked or (backlog.count > 0 and not self.is_greeted)
+        is_blocked = self._is_held or self.backlog.is_full or self.screening is not None
+        is_blocked = is_blocked or (self.is_full and self.is_charged)  # Others may send renewals.
+        is_blocked = is_blocked or (self.backlog.count > 0 and not self.is_greeted)
         self._set_paused(is_blocked or self._has_undecoded or self._waits_to_read)
         if self._has_undecoded and not (is_blocked or self._waits_to_decode):
             closes_next = self._buffer[:1] == bytes((_CLOSE,))
-            if not (closes_next and backlog.count):  # What was sent before a close still starts.
+            if not (closes_next and self.backlog.count):  # Requests before a close still start.
                 self._waits_to_decode = True
                 self.node.turns.soon(self._decode_more)
 
@@ -865,10 +865,10 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.output.announce()
 
     def pause_writing(self) -> None:
-        """Stop reading from the client and pause its streams, as it reads too slowly."""
+        """Pause the client's streams, and all requests but renewals, as it reads too slowly."""
         self.is_full = True
         self.output.start_stall()
-        self._set_paused(True)
+        self._regulate_reading()
 
     def resume_writing(self) -> None:
         """Resume reading and the streams, as the client has caught up."""

@@ -14,6 +14,8 @@ import pytest
 from coordinator.api.limits import untrusted_buffers
 from coordinator.domains.topics import replay_memory, subscriptions
 from coordinator_sdk import Client, Password
+from coordinator_sdk.protocol.frames import Result
+from coordinator_sdk.protocol.kv import LeaseGrant, LeaseGrantResult, LeaseKeepAlive
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from tests.api.limits.visitors import MIB, bearer, outcome, publish_to_many, site
 from tests.api.people import ROOT, ask
@@ -242,12 +244,16 @@ async def test_slow_pages_do_not_delay_a_prompt_one_with_the_same_login(tmp_path
         await events.readuntil(b"typing")
 
 
+async def request_for(server: Guarded, what: str) -> bytes:
+    return (
+        f"GET /v1/topics/users.al/{what} HTTP/1.1\r\nhost: localhost\r\n"
+        f"authorization: Bearer {await server.token('al')}\r\n\r\n"
+    ).encode()
+
+
 async def http_get(stack: AsyncExitStack, server: Guarded, what: str) -> asyncio.StreamReader:
     raw = await stack.enter_async_context(server.member.raw())
-    raw.send(
-        f"GET /v1/topics/users.al/{what} HTTP/1.1\r\nhost: localhost\r\n"
-        f"authorization: Bearer {await server.token('al')}\r\n\r\n".encode()
-    )
+    raw.send(await request_for(server, what))
     return raw.reader
 
 
@@ -266,6 +272,32 @@ async def test_a_large_http_response_waits_for_room(tmp_path: Path) -> None:
         free_the_room()
         assert b" 200 " in await response.readline()
         await response.readexactly(2 * len(LARGE))
+
+
+async def test_a_trusted_client_renews_while_its_output_is_full(tmp_path: Path) -> None:
+    """One large message on a slow link can take longer than a lease's TTL."""
+    async with site(tmp_path) as server, server.socket("root") as socket:
+        lease = await socket.call(LeaseGrant(60_000), LeaseGrantResult)
+        (connection,) = server.member.serving.websockets
+        connection.pause_writing()
+        async with asyncio.timeout(20):
+            assert isinstance(await outcome(socket, LeaseKeepAlive([lease.lease])), Result)
+
+
+@pytest.mark.usefixtures("patient")
+async def test_a_finished_http_response_counts_with_what_is_left_of_it(tmp_path: Path) -> None:
+    async with site(tmp_path) as server, server.member.raw() as raw:
+        member, buffers = server.member, server.member.serving.quotas.untrusted_buffers
+        for _ in range(5):
+            await publish_large(member)
+        request = await request_for(server, "messages")
+        narrow_links(member)
+        raw.writer.transport.pause_reading()
+        raw.send(request)
+        await until(lambda: buffers.total, deadline=20)
+        charged = buffers.total
+        buffers._poll()
+        assert 0 < buffers.total <= charged // 2
 
 
 @needs_linux("TCP_INFO")

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 import uvloop
 
+from coordinator.net.delivery import lag_of
 from coordinator.net.tls.sliced import HIGH_BYTES, SLICE_BYTES, SlicedTransport
 from tests.net.tls.test_listener import listening
 from tests.support.waiting import until
@@ -88,5 +89,22 @@ def test_all_bytes_arrive_in_order_before_the_close(tmp_path, run, seed):
             assert sender.transport.is_closing()
             sender.transport.write(b"too late")
             assert await reading == DATA
+
+    run(scene())
+
+
+def test_a_closing_connection_waits_only_for_a_client_that_reads(tmp_path, run):
+    async def scene():
+        async with connected(tmp_path) as (sender, reader):
+            transport = sender.transport
+            transport.write(DATA)
+            transport.close()
+            lag = lag_of(transport)
+            await reader.readexactly(1_000_000)
+            transport._await_reader(lag)
+            await reader.readexactly(1_500_000)
+            assert "lost" not in sender.events
+            transport._await_reader(-len(DATA) * 2)
+            await until(lambda: "lost" in sender.events)
 
     run(scene())
