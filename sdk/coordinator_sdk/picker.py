@@ -113,6 +113,7 @@ class Picker:
         self._loads: dict[str, _Load] = {}
         self._seen: Mapping[str, Instance] | None = None
         self._serving: list[Instance] = []
+        self._awaiting_worker: set[str] = set()
         self._owed: dict[str, int] = {}
         """How many calls each instance has missed because it was busy when it was drawn."""
         self._response_seconds: float | None = None
@@ -161,7 +162,7 @@ class Picker:
             pool = pool or [
                 instance for instance in self._serving if instance.instance not in tried
             ]
-            chosen = self._choose(self._preferred(self._without_silent(pool)))
+            chosen = self._choose(self._preferred(self._with_workers(self._without_silent(pool))))
             if chosen is None:
                 raise NoInstance(self._why_none(tried), service=self._service)
             load = self._loads.setdefault(chosen.instance, _Load(chosen.session))
@@ -195,6 +196,7 @@ class Picker:
             available = sorted(self._available(), key=lambda instance: instance.instance)
             preferred = {instance.instance for instance in self._preferred(available)}
             available.sort(key=lambda instance: instance.instance not in preferred)
+            available.sort(key=lambda instance: instance.instance in self._awaiting_worker)
             return [host_of(instance) for instance in available]
 
     def _preferred(self, pool: list[Instance]) -> list[Instance]:
@@ -208,6 +210,13 @@ class Picker:
             if not local or not all(map(self._is_failing, remote)):
                 return remote
         return local
+
+    def _with_workers(self, pool: list[Instance]) -> list[Instance]:
+        """Pass over instances at which a call may wait for a worker, unless all others fail."""
+        if not self._awaiting_worker:
+            return pool
+        others = [instance for instance in pool if instance.instance not in self._awaiting_worker]
+        return pool if all(map(self._is_failing, others)) else others
 
     def _without_silent(self, pool: list[Instance]) -> list[Instance]:
         """Pass over silent instances while others remain to be tried.
@@ -242,6 +251,7 @@ class Picker:
             self._serving = [
                 instance for instance in instances.values() if not self._why_excluded(instance)
             ]
+            self._awaiting_worker = {one.instance for one in self._serving if one._awaits_worker()}
             # An instance with a new session is a new process: forget its statistics.
             self._loads = {
                 id: load

@@ -12,7 +12,7 @@ from coordinator.agent.dns.names import Subject, subject_of
 from coordinator.agent.dns.zone import Zone
 from coordinator.agent.view import View
 from coordinator.agent.waiting import Waiters
-from coordinator_sdk.protocol.services import Instance
+from coordinator_sdk.protocol.services import _PARKED, Instance
 
 NODE = {"agent.node": "Far.example", "agent.address": "10.0.0.1"}
 INSTANCES = [
@@ -25,6 +25,8 @@ INSTANCES = [
     Instance("default", "down", "1", 1, "10.0.0.4", status="critical"),
     Instance("default", "Web", "4", 1, "10.0.0.5", 80, weight=0),
     Instance("default", "parked", "1", 1, "10.0.0.5", 80, weight=0, status="warning"),
+    Instance("default", "reloading", "1", 1, "10.0.0.6", 80, status_reason=_PARKED),
+    Instance("default", "reloading", "2", 1, "10.0.0.7", 80),
     *(Instance("default", "many", str(n), 1, f"10.1.{n >> 8}.{n & 255}") for n in range(1500)),
 ]
 
@@ -131,3 +133,12 @@ def test_damaged_queries_get_a_response_or_none():
         if response := respond(zone, bytes(packet[: chance.randrange(200)]), is_tcp=False):
             assert response[:2] == packet[:2]
             assert respond(zone, response, is_tcp=False) is None
+
+
+def test_an_instance_without_workers_comes_last():
+    zone = zone_of()
+    for _ in range(20):
+        addresses = ask(zone, "reloading.service.consul A").answer
+        assert [str(record[0]) for record in addresses] == ["10.0.0.7", "10.0.0.6"]
+    locations = ask(zone, "reloading.service.consul SRV").answer
+    assert [record[0].priority for record in locations] == [1, 2]

@@ -87,6 +87,7 @@ class Zone:
         if not instances:
             return Rcode.NXDOMAIN, ()
         random.shuffle(instances)
+        instances.sort(key=lambda instance: instance._awaits_worker())
         if wanted == RdataType.SRV:
             return Rcode.NOERROR, self._locations(instances)
         return Rcode.NOERROR, _addresses([instance.address for instance in instances], wanted)
@@ -101,7 +102,8 @@ class Zone:
             else:
                 target, glue = self._target(instance), address
             weight = instance.weight if instance.status == PASSING else warning_weight_of(instance)
-            yield Record(SRV(IN, RdataType.SRV, 1, weight, instance.port, target), glue)
+            priority = 2 if instance._awaits_worker() else 1
+            yield Record(SRV(IN, RdataType.SRV, priority, weight, instance.port, target), glue)
 
     def _target(self, instance: Instance) -> dns.name.Name:
         """Return a name that resolves to an instance's IP address; its node's, if that does."""

@@ -29,6 +29,11 @@ EXPIRED = "expired"
 DEREGISTERED = "deregistered"
 """In the history of an instance, the ways in which it may have left."""
 
+# Workers and callers of different releases read these two reasons, so they must not change.
+_OFFERED = "the process that registered it is stopping"
+_PARKED = "waiting for the server to start its next worker"
+"""The instance is attached to a session that holds nothing else, and that nobody renews."""
+
 
 HTTP, TCP, GRPC = "http", "tcp", "grpc"
 PROBES = (HTTP, TCP, GRPC)
@@ -137,6 +142,11 @@ class Instance(Struct, array_like=True, gc=False):
     def _receives_traffic(self) -> bool:
         """Return whether calls by name, DNS and the agent may direct callers to this instance."""
         return self.status in (PASSING, WARNING) and self.weight > 0
+
+    def _awaits_worker(self) -> bool:
+        """Return whether its worker is stopping or has stopped, and no other has taken over."""
+        reason = self.status_reason if self.sources is None else self.sources.process_reason
+        return reason in (_OFFERED, _PARKED)
 
 
 class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.register"):

@@ -10,6 +10,7 @@ from contextlib import suppress
 import pytest
 
 from coordinator_sdk import InvalidRequest, NoInstance, Picker
+from coordinator_sdk.protocol.services import StatusSources
 from tests.sdk.instances.world import World, instance
 
 
@@ -68,6 +69,30 @@ def test_the_local_zone_is_preferred() -> None:
     world.instances = {**world.instances, "a": instance("a", zone="eu", status="draining")}
     assert world.shares(20) == {"b": 1.0}
     assert World(instance("b", zone="us"), instance("a", zone="eu"), zone="us").picker.hosts()
+
+
+@pytest.mark.parametrize("has_sources", [True, False])
+@pytest.mark.parametrize(
+    "reason",  # Released workers send these.
+    [
+        "the process that registered it is stopping",
+        "waiting for the server to start its next worker",
+    ],
+)
+def test_an_instance_without_workers_is_the_last_resort(reason: str, has_sources: bool) -> None:
+    """Even in the caller's zone, it gets a call only if all others were tried or keep failing."""
+    sources = StatusSources(process_reason=reason, operator="warning")
+    fields = {"sources": sources, "status": "warning"} if has_sources else {"status_reason": reason}
+    vacant = instance("a", zone="eu", address="10.0.0.1", **fields)
+    assert World(vacant).shares(20) == {"a": 1.0}
+    world = World(vacant, instance("b"), instance("c"), zone="eu")
+    assert world.shares(50).keys() == {"b", "c"}
+    assert world.picker.hosts()[-1] == "10.0.0.1:80"
+    with world.picker.pick(["b", "c"]) as last:
+        assert last is vacant
+    world.fail("b", 5)
+    world.fail("c", 5)
+    assert world.shares(20) == {"a": 1.0}
 
 
 def test_a_failing_instance_is_ejected() -> None:
