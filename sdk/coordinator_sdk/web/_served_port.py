@@ -50,6 +50,8 @@ HANDOVER_SECONDS = 1.0
 """How long a stopping process waits for another process of its port to take over."""
 _PARK_AFTER_SECONDS = 0.25
 """The same if the instance can be parked; the next worker starts only after this one has ended."""
+_EQUAL_HANDOVER_SECONDS = 0.25
+"""The same if every worker has to wait for the whole time."""
 HANDOVER_SHARE = 1 / 3
 """The largest part of a drain's time that is spent on that wait."""
 PARK_SECONDS = 3.0
@@ -319,7 +321,10 @@ class ServedPort:
         await self._stop_registering(REGISTERING_SECONDS)
         registration = self.registration
         if registration and registration._has_peers and await self._may_be_served():
-            await _hand_over(registration, HANDOVER_SECONDS)
+            await self._hand_over_at_exit(registration)
+
+    async def _hand_over_at_exit(self, registration: SharedRegistration) -> None:
+        await _hand_over(registration, HANDOVER_SECONDS)
 
     async def _may_be_served(self) -> bool:
         """Whether other processes may continue to serve the port."""
@@ -387,6 +392,14 @@ class ApplicationPort(ServedPort):
                 async with asyncio.timeout(PARK_SECONDS):
                     await self._park()
         await super()._pass_on(has_failed=has_failed)
+
+    async def _hand_over_at_exit(self, registration: SharedRegistration) -> None:
+        if not self._server.ends_with_first_worker:
+            await super()._hand_over_at_exit(registration)
+        elif not registration._is_leaving:
+            # If only the owner waited, it would be killed before it reached its shutdown code.
+            registration._offer()
+            await asyncio.sleep(_EQUAL_HANDOVER_SECONDS)
 
     async def _park(self) -> None:
         """Keep the instance listed until the next worker starts; callers wait at the port."""

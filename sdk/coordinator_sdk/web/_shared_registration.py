@@ -7,6 +7,7 @@ offers it to them through the reason of its status, which leaves the instance in
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from msgspec.structs import replace
@@ -15,22 +16,21 @@ from .._base.arguments import to_milliseconds
 from .._connection.calls import log_crash
 from .._connection.process import process_facts
 from ..errors import InvalidRequest, NotHeld
-from ..protocol.services import DRAINING, MAINTENANCE, ServiceResult
+from ..protocol.services import _OFFERED, _PARKED, DRAINING, MAINTENANCE, ServiceResult
 from ..protocol.sessions import SessionClose, SessionOpen
 from ..services._before_6 import process_status
 from ..services._registration import LOST, NEW, REGISTERED, REPLACED, Registration
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping, Sequence
 
     from ..protocol.services import Instance, ServiceRegisterResult, StatusReport
 
 STANDBY: Final = "standby"
+_AGREE_SECONDS: Final = 0.5
+"""How long the owner has to make the same change, as it does in code that all workers run."""
 
-# Workers of different releases read these two reasons during a reload, so they must not change.
-OFFERED: Final = "the process that registered it is stopping"
-PARKED: Final = "waiting for the server to start its next worker"
-"""The instance is attached to a session that holds nothing else, and that nobody renews."""
+_log: Final = logging.getLogger("coordinator_sdk")
 
 
 class SharedRegistration(Registration):
@@ -44,13 +44,17 @@ class SharedRegistration(Registration):
     _has_peers = False
     """Whether another process has owned the registration, and so may be standing by."""
     _leaving_reason = ""
-    """`OFFERED` or `PARKED` once this process is stopping."""
+    """`_OFFERED` or `_PARKED` once this process is stopping."""
     _vacant_session: int | None = None
     """The session of an owner that is stopping; 0 without an owner, None if the owner stays."""
     _parking_session = 0
     """The session of the instance while it is parked."""
     _duplicate_session = 0
     """The session of an instance with the same id at another port, once that was reported."""
+    _listed: Instance | None = None
+    """The instance as the cluster lists it."""
+    _last_ignored: dict[str, object] | None = None
+    """The last change that had no effect, so that a loop which repeats it gets one warning."""
 
     # ------------------------------------------------------------- leaving
 
@@ -65,13 +69,13 @@ class SharedRegistration(Registration):
 
     def _offer(self) -> None:
         """Ask the other processes to take the registration over, and never take it back."""
-        self._leaving_reason = OFFERED
+        self._leaving_reason = _OFFERED
         if self._has_peers:
             self._resend_soon()
 
     async def leave(self) -> None:
         """Drain for good: neither a health check nor the exit of another process undoes it."""
-        self._leaving_reason = OFFERED
+        self._leaving_reason = _OFFERED
         self._body.status = DRAINING  # in case it has to register again
         await self.drain()
 
@@ -90,7 +94,7 @@ class SharedRegistration(Registration):
             if self._reregister_task is not None:
                 self._reregister_task.cancel()
             # From here on, only this request is sent, so no other session gets that reason.
-            self.state, self._leaving_reason = STANDBY, PARKED
+            self.state, self._leaving_reason = STANDBY, _PARKED
             self._body.session = opened.session
             try:
                 await self._send_register()
@@ -101,7 +105,9 @@ class SharedRegistration(Registration):
         """Set the status, unless the process is leaving."""
         if self._is_leaving and status != DRAINING:
             return ServiceResult(self.revision, changed=False)
-        return await super().set_status(status, reason)
+        result = await super().set_status(status, reason)
+        self._verify_soon("use `client.services.set_status()`", status=status)
+        return result
 
     def _own_report(self) -> StatusReport:
         report = super()._own_report()
@@ -145,6 +151,37 @@ class SharedRegistration(Registration):
 
     # ------------------------------------------------------------- standing by
 
+    async def update(
+        self,
+        *,
+        tags: Sequence[str] | None = None,
+        metadata: Mapping[str, str] | None = None,
+        weight: int | None = None,
+    ) -> None:
+        """Change the instance; see `Registration.update`."""
+        await super().update(tags=tags, metadata=metadata, weight=weight)
+        self._verify_soon(
+            "call `update()` in every worker", tags=tags, metadata=metadata, weight=weight
+        )
+
+    def _verify_soon(self, advice: str, **arguments: object) -> None:
+        fields = [name for name, value in arguments.items() if value is not None]
+        if fields and self.state == STANDBY:
+            self._link.loop.call_later(_AGREE_SECONDS, self._warn_if_ignored, fields, advice)
+
+    def _warn_if_ignored(self, fields: list[str], advice: str) -> None:
+        """Warn if the instance is not listed with the values that this worker has set."""
+        if self.state != STANDBY or self._is_leaving or self._listed is None:
+            return
+        wanted = {name: getattr(self._body, name) for name in fields}
+        if self._body.status == process_status(self._listed)[0]:
+            wanted.pop("status", None)  # The owner agrees, even if a check or an operator does not.
+        ignored = {name: own for name, own in wanted.items() if own != getattr(self._listed, name)}
+        if ignored and ignored != self._last_ignored:
+            text = "the change to the %s of %s has no effect while another worker owns it: %s"
+            _log.warning(text, " and ".join(ignored), self._label, advice)
+        self._last_ignored = ignored
+
     def _set_gone(self, state: str, reason: str) -> None:
         if state != REPLACED:
             super()._set_gone(state, reason)
@@ -155,14 +192,15 @@ class SharedRegistration(Registration):
         self._take_over_if_vacant()
 
     def _on_instance_change(self, revision: int, instance: Instance | None) -> None:
+        self._listed = instance
         session, reason = (
             (0, "") if instance is None else (instance.session, process_status(instance)[1])
         )
         if self._parking_session not in (0, session):
             # It would also expire, but operators are alerted to expired sessions.
             self._link.send_and_forget(SessionClose(self._parking_session))
-        self._parking_session = session if reason == PARKED else 0
-        is_vacant = instance is None or reason in (OFFERED, PARKED)
+        self._parking_session = session if reason == _PARKED else 0
+        is_vacant = instance is None or reason in (_OFFERED, _PARKED)
         self._vacant_session = session if is_vacant else None
         if self.state == NEW:
             return

@@ -20,6 +20,8 @@ class WebServer:
 
     Attributes:
         is_supervised: Whether a parent process has started this one, and so perhaps other workers.
+        ends_with_first_worker: Whether a server that stops kills its remaining workers as soon as
+            one has exited, as hypercorn does.
     """
 
     def __init__(self, port: int) -> None:
@@ -29,6 +31,9 @@ class WebServer:
         # While uvicorn serves, a method of its `Server` handles the signals that stop it.
         server = getattr(signal.getsignal(signal.SIGINT), "__self__", None)
         self._uvicorn = server if hasattr(server, "should_exit") else None
+        self.ends_with_first_worker = (
+            self._uvicorn is None and _is_multiprocessing_child() and "hypercorn" in sys.modules
+        )
         self._inherited = _serving_sockets(port) if _is_gunicorn() else set()
         # A master that SIGUSR2 has started shares the port with the previous master's workers.
         self._has_sole_master = self.parent_keeps_listening() and "GUNICORN_PID" not in os.environ

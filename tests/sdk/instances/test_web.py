@@ -34,6 +34,7 @@ from coordinator_sdk.sessions import Sessions
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from coordinator_sdk.web import ServedPort, coordinated
 from coordinator_sdk.web import _served_port as served_port
+from coordinator_sdk.web import _shared_registration as shared_registration
 from coordinator_sdk.web._served_port import is_open, normalize_address, own_address
 from coordinator_sdk.web._stop_signal import HeldSignal
 from tests.support.listeners import listening
@@ -259,6 +260,59 @@ async def test_a_worker_that_was_stopped_during_its_startup_does_not_register() 
             assert app._served._task is None
     finally:
         signal.signal(signal.SIGINT, former)
+
+
+@pytest.mark.medium
+async def test_a_worker_is_warned_only_of_changes_that_have_no_effect(
+    server: CoordinatorProcess, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A change that the owner makes too is not reported, and a repeated one is reported once."""
+
+    def reported() -> list[str]:
+        source = shared_registration.__file__
+        return [record.args[0] for record in caplog.records if record.pathname == source]
+
+    async with (
+        listening() as port,
+        Client(server.url) as second,
+        ServedPort(client, "ignored", port) as first_served,
+    ):
+        await wait_for(lambda: first_served.registration)
+        async with ServedPort(second, "ignored", port) as served:
+            await wait_for(lambda: state(first_served) == "standby" and served.registration)
+            standby, owner = first_served.registration, served.registration
+            for registration in (owner, standby):
+                await registration.update(tags=["b", "a"], metadata={"rack": "r7"})
+                await registration.set_status("warning")
+                await wait_for(lambda: standby._listed.status == "warning")
+            await standby._describe({"zone": "eu"})
+            await standby.update(weight=7)
+            await standby.update(weight=7)
+            await wait_for(reported)
+            await standby.drain()
+            await wait_for(lambda: "status" in reported())
+            assert reported() == ["weight", "status"]
+
+
+@pytest.mark.medium
+async def test_a_hypercorn_worker_on_standby_waits_with_the_owner(
+    server: CoordinatorProcess, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If it exited first, hypercorn would kill the owner."""
+    monkeypatch.setattr(served_port, "_EQUAL_HANDOVER_SECONDS", 600.0)
+    monkeypatch.setattr(served_port, "HANDOVER_SECONDS", 0.0)
+    async with (
+        listening() as port,
+        Client(server.url) as second,
+        served_port.ApplicationPort(client, "equal", port) as standby,
+    ):
+        standby._server.ends_with_first_worker = True
+        await wait_for(lambda: standby.registration)
+        async with ServedPort(second, "equal", port):
+            await wait_for(lambda: state(standby) == "standby")
+            stopping = asyncio.create_task(standby._pass_on(has_failed=False))
+            await wait_for(lambda: standby.registration._is_leaving)
+            assert stopping.cancel()
 
 
 async def test_one_instance_id_on_two_ports_is_reported(

@@ -16,10 +16,11 @@ from typing import Any
 import httpx
 import pytest
 
-from coordinator_sdk import Client, Instance
+from coordinator_sdk import Client, Instance, Picker
+from coordinator_sdk.protocol.services import _OFFERED, _PARKED
 from coordinator_sdk.sync import Client as SyncClient
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
-from coordinator_sdk.web._shared_registration import OFFERED, PARKED
+from tests.support.marks import VARIANT
 from tests.support.waiting import block_until, until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -150,8 +151,8 @@ async def wait_for_owner(client: Client, *, unlike: frozenset[int] = frozenset()
         async for shown in lists:
             for instance in shown:
                 if instance.session not in unlike and instance.status_reason not in (
-                    OFFERED,
-                    PARKED,
+                    _OFFERED,
+                    _PARKED,
                 ):
                     return instance
     raise AssertionError("the watch has ended")
@@ -189,7 +190,7 @@ async def test_a_server_stays_listed_through_a_sigterm_and_a_reload(
         async with always_listed(client) as seen:
             old = await wait_for_new_workers(client, {})
             # The other worker may register just before the signal, and then nothing is offered.
-            while not any(one.status_reason == OFFERED for one in seen):
+            while not any(one.status_reason == _OFFERED for one in seen):
                 owner = (await wait_for_owner(client)).session
                 os.kill(old[owner], signal.SIGTERM)
                 old = await wait_for_new_workers(client, {owner: old[owner]})
@@ -217,7 +218,7 @@ async def test_calls_by_name_succeed_while_workers_are_recycled(
             always_listed(client) as seen,
             httpx.AsyncClient(transport=client.services.transport(), timeout=200) as http,
         ):
-            while len(answered_by) < 4 or not any(one.status_reason == PARKED for one in seen):
+            while len(answered_by) < 4 or not any(one.status_reason == _PARKED for one in seen):
                 # A worker that stops drops the connections that it has only just accepted.
                 with contextlib.suppress(
                     httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError
@@ -280,3 +281,111 @@ async def test_a_stop_without_a_drain_waits_for_no_handover(
         async for shown in client.services.watch("served", statuses=["*"]):
             if not shown:
                 break
+
+
+# ---------------------------------------------------------------- every server and event
+
+TWO_WORKERS = {
+    "uvicorn": (["uvicorn-workers", HEALTH_CHECK, "60"], "--limit-max-requests"),
+    "gunicorn": (["gunicorn"], "--max-requests"),
+    "hypercorn": (["hypercorn", "-w", "2"], "--max-requests"),
+}
+"""How to start each server, and its flag that recycles workers."""
+IN_CI = {
+    "uvicorn-stop-paired",
+    "gunicorn-reload-paired",
+    "hypercorn-stop-paired",
+    "hypercorn-recycle-alone",
+}
+"""The other rows repeat these, or the tests above."""
+ROWS = [
+    f"{kind}-{event}-{company}"
+    for kind in TWO_WORKERS
+    for event in ("stop", "reload", "recycle")
+    for company in ("alone", "paired")
+]
+
+
+async def exhaust_worker(port: int, *, spared: int) -> None:
+    """Send requests to one of two workers, over one connection, until it closes that."""
+    os.kill(spared, signal.SIGSTOP)
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, OSError):
+        while True:
+            writer.write(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            await reader.readuntil(b"served")
+            os.kill(spared, signal.SIGCONT)
+
+
+async def chosen_ports(client: Client) -> set[int]:
+    """Return the ports to which concurrent calls by name would go."""
+    listed = {one.instance: one for one in await client.services.discover("served")}
+    picker = Picker("served", lambda: listed)
+    return {picker.pick().instance.port for _ in range(20) if listed}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "row", [pytest.param(row, marks=() if row in IN_CI else VARIANT) for row in ROWS]
+)
+async def test_workers_finish_their_shutdown_and_calls_go_where_they_are_served(
+    row: str,
+    start: Any,
+    server: CoordinatorProcess,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    """A server without workers gets calls only if it is alone, and will have workers again."""
+    kind, event, company = row.split("-")
+    (name, *flags), limit_flag = TWO_WORKERS[kind]
+    port, log = free_port(), []
+    other_ports = {free_port()} if company == "paired" else set()
+    keeps_a_worker = event == "recycle" or (kind, event) == ("uvicorn", "reload")
+    # Hypercorn's workers cannot tell a reload from a stop.
+    stays_listed = keeps_a_worker or (kind, event) == ("gunicorn", "reload")
+    monkeypatch.setenv("SERVED_STAGES", str(tmp_path))
+    if event == "recycle":
+        flags += [limit_flag, "5"]
+        monkeypatch.setenv("SERVED_EQUAL_HANDOVER", "5")
+
+    def have_both_registered() -> bool:
+        log.append(capfd.readouterr().err)
+        return "".join(log).count(" is registered\n") == 2
+
+    async with Client(server.url) as client, contextlib.AsyncExitStack() as checks:
+        # An owner that waited for a successor under hypercorn would never finish its shutdown.
+        handover = "600" if keeps_a_worker or kind == "hypercorn" else "0"
+        process = start(name, port, 0.5, *flags, handover=handover)
+        await until(have_both_registered, interval=0.05)
+        ending = await wait_for_new_workers(client, {})
+        owner = (await wait_for_owner(client)).session
+        for other_port in other_ports:
+            await client.services.register("served", address="127.0.0.1", port=other_port)
+        if stays_listed and not other_ports:
+            await checks.enter_async_context(always_listed(client))
+        holds = [] if keeps_a_worker else [tmp_path / "startup.hold", tmp_path / "shutdown.hold"]
+        for hold in holds:
+            hold.touch()
+
+        if event == "recycle":
+            (standby,) = ending.keys() - {owner}
+            await exhaust_worker(port, spared=ending.pop(standby))
+        else:
+            process.send_signal(signal.SIGTERM if event == "stop" else signal.SIGHUP)
+        records = [tmp_path / f"shutdown.{pid}" for pid in ending.values()]
+        await until(lambda: all(map(Path.exists, records)), interval=0.05)
+
+        async def wait_for_calls_to(ports: set[int]) -> None:
+            while await chosen_ports(client) != ports:  # noqa: ASYNC110 - it sets no event
+                await asyncio.sleep(0.05)
+
+        if not keeps_a_worker:
+            async with asyncio.timeout(60):  # An expiry of the instance must not pass the test.
+                await wait_for_calls_to(other_ports or ({port} if stays_listed else set()))
+        for hold in holds:
+            hold.unlink()
+        if event == "stop":
+            await asyncio.to_thread(process.wait)
+        else:
+            await wait_for_calls_to({port, *other_ports})
