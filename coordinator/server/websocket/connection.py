@@ -505,7 +505,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             if stop > end:
                 break
             is_turn_over = self._decoded >= DECODED_PER_TURN or self._pieces or self.screening
-            if is_turn_over or (first_byte == _CLOSE and self.backlog.count):
+            if is_turn_over or (first_byte == _CLOSE and (self.backlog.count or self.is_full)):
                 self._has_undecoded = True
                 return at
             if first_byte == whole_message and self._fragments is None:
@@ -745,12 +745,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._is_closing or self.is_closed:
             return
         is_blocked = self._is_held or self.backlog.is_full or self.screening is not None
-        is_blocked = is_blocked or (self.is_full and self.is_charged)  # Others may send renewals.
+        is_blocked = is_blocked or (self.is_full and not self.output.admits_renewals)
         is_blocked = is_blocked or (self.backlog.count > 0 and not self.is_greeted)
         self._set_paused(is_blocked or self._has_undecoded or self._waits_to_read)
         if self._has_undecoded and not (is_blocked or self._waits_to_decode):
             closes_next = self._buffer[:1] == bytes((_CLOSE,))
-            if not (closes_next and self.backlog.count):  # Requests before a close still start.
+            if not (closes_next and (self.backlog.count or self.is_full)):  # A close comes last.
                 self._waits_to_decode = True
                 self.node.turns.soon(self._decode_more)
 

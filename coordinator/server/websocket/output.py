@@ -150,6 +150,13 @@ class Output:
         size = self._queued_bytes + sum(map(len, self._parts.waiting))
         return size + self._connection.transport.get_write_buffer_size()
 
+    @property
+    def admits_renewals(self) -> bool:
+        """Whether a slow client may still renew leases, without the answers getting it cut off."""
+        connection = self._connection
+        unsent = connection.transport.get_write_buffer_size()
+        return not connection.is_charged and unsent <= connection.limits.output_bytes // 2
+
     def room_for(self, size: int, streams: int) -> int:
         """Return to how many of these streams an item of ``size`` bytes may be sent now."""
         if self._is_stopped or (streams == 1 and not self.account):

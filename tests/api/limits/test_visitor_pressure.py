@@ -284,6 +284,30 @@ async def test_a_trusted_client_renews_while_its_output_is_full(tmp_path: Path) 
             assert isinstance(await outcome(socket, LeaseKeepAlive([lease.lease])), Result)
 
 
+@pytest.mark.parametrize("output_bytes", [MIB // 2, 64 * MIB])
+async def test_neither_a_renewal_nor_a_close_cuts_a_large_answer_short(
+    tmp_path: Path, output_bytes: int
+) -> None:
+    async with site(tmp_path, output_bytes=output_bytes) as server:
+        member, headers = server.member, bearer(await server.token("root"))
+        for _ in range(4):
+            await publish_large(member)
+        async with named_socket(member.port, additional_headers=headers) as socket:
+            await socket.call("ping", {})
+            (connection,) = member.serving.websockets
+            narrow_links(member)
+            socket.inner.transport.pause_reading()
+            reading = asyncio.create_task(socket.call("topics.read", {"topic": "users.al"}))
+            await until(lambda: connection.is_full, deadline=20)
+            assert connection._is_paused == (output_bytes < MIB)
+            closing = asyncio.create_task(socket.inner.close())
+            await until(lambda: connection._is_paused, deadline=20)
+            assert not connection._is_closing
+            socket.inner.transport.resume_reading()
+            assert str(await reading).count(LARGE) == 4
+            await closing
+
+
 @pytest.mark.usefixtures("patient")
 async def test_a_finished_http_response_counts_with_what_is_left_of_it(tmp_path: Path) -> None:
     async with site(tmp_path) as server, server.member.raw() as raw:
