@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.cli.command import STOPPING_SIGNALS, ignored_at_start
 from coordinator.cli.errors import CommandError
 from coordinator.cli.output import notify
-from coordinator.cli.process_tree import POLL_SECONDS, ProcessTree
+from coordinator.cli.process_tree import POLL_SECONDS, ProcessTree, signal_each
 from coordinator.cli.values import seconds
 from coordinator.cli.watchdog import watchdog
 
@@ -215,10 +215,12 @@ class Child:
 
     def _send_outside_group(self, number: int, pids: set[int]) -> None:
         """Signal the steps that have their own process group, and no parent left to stop them."""
-        for pid, row in self._tree.running().items():
-            if pid in pids and row.group != self._process.pid:
-                with contextlib.suppress(ProcessLookupError, PermissionError):
-                    os.kill(pid, number)
+        steps = {
+            pid: row
+            for pid, row in self._tree.running().items()
+            if pid in pids and row.group != self._process.pid
+        }
+        signal_each(number, steps)
 
     def _warn_of_forbidden(self) -> None:
         """Name the processes that may not be signalled; a signal to their group hides that."""

@@ -20,6 +20,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 POLL_SECONDS: Final = 0.05
+USER_SWITCHERS: Final = (b"su", b"runuser", b"sudo")
+RELAY_SECONDS: Final = 0.2
+"""The time that one of these programs gets to pass a signal on to its child."""
 
 
 class Entry(NamedTuple):
@@ -53,7 +56,7 @@ def _program(pid: int) -> bytes:
 def _step_sessions(pid: int) -> list[int]:
     """Return the sessions that a process has started in order to run a step as another user."""
     program = _program(pid)
-    if program not in (b"su", b"runuser", b"sudo"):
+    if program not in USER_SWITCHERS:
         return []
     leaders = [leader for leader, row in read_proc(None).items() if row.parent == pid]
     # A second sudo process leads sudo's session, so any other leader is a daemon.
@@ -92,6 +95,27 @@ def read_ps(session: int) -> dict[int, Entry]:
         for pid, parent, group, state, ignored in rows
         if _is_in_session(int(pid), session)
     }
+
+
+def signal_each(number: int, processes: dict[int, Entry]) -> None:
+    """Signal processes in order, except those to which ``su`` or its like relays the signal.
+
+    A second signal would interrupt their cleanup.
+    """
+    is_relayed = number in (signal.SIGINT, signal.SIGTERM)
+    relayed = {
+        pid
+        for pid, row in processes.items()
+        if is_relayed and _program(row.parent) in USER_SWITCHERS
+    }
+    has_waited = False
+    for pid in processes:
+        if pid not in relayed:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, number)
+        elif not has_waited:
+            has_waited = True
+            time.sleep(RELAY_SECONDS)  # A script must get the signal before its own step ends.
 
 
 class ProcessTree:
@@ -141,10 +165,9 @@ class ProcessTree:
     def send(self, number: int) -> None:
         """Send each process a signal; parents come first, so that a script starts no next step."""
         running = self.running(is_stopping=True)
-        outside_group = [pid for pid, row in running.items() if row.group != self._root]
-        for target in (-self._root, *outside_group):
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.kill(target, number)
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._root, number)
+        signal_each(number, {pid: row for pid, row in running.items() if row.group != self._root})
 
     async def stop(self, kill_after: float) -> None:
         """Send SIGTERM, and SIGKILL to what remains after ``kill_after``; 0 sends only SIGKILL."""

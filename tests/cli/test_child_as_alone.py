@@ -18,6 +18,7 @@ from uuid import uuid4
 import psutil
 import pytest
 
+from coordinator.cli.process_tree import ProcessTree
 from tests.support.ctl import Ctl, environment
 from tests.support.platforms import needs_linux, socket_folder
 from tests.support.terminal import Terminal
@@ -341,6 +342,25 @@ def test_a_process_that_may_not_be_signalled_is_named(
         block_until("the warning", lambda: step in re.findall(r"\w+", job.read("errors")))
         (shared_folder / "finish").touch()
         job.status()
+
+
+@pytest.mark.parametrize(("number", "is_direct"), [(SIGTERM, False), (SIGKILL, True)])
+def test_a_signal_that_su_relays_is_not_also_sent_directly(
+    ctl: Ctl, shared_folder: Path, monkeypatch: pytest.MonkeyPatch, number: int, is_direct: bool
+) -> None:
+    """A second SIGTERM would interrupt the cleanup, but only if it loses a race with the first."""
+    with started(
+        as_nobody(f'{SU} "step; exit"; exit', kill_job, 0), ctl, shared_folder, None
+    ) as job:
+        script, step = int(job.read("script-pid")), int(job.read("step-pid"))
+        child_of_su = psutil.Process(step).ppid()
+        signalled = []
+        with monkeypatch.context() as patch:
+            for name in ("kill", "killpg"):
+                patch.setattr(os, name, lambda pid, number: signalled.append(pid))
+            ProcessTree(script, os.getsid(script)).send(number)
+        assert step in signalled
+        assert (child_of_su in signalled) == is_direct
 
 
 def test_sigint_stops_a_command_that_a_script_started_in_the_background(
