@@ -359,6 +359,7 @@ def test_a_signal_that_su_relays_is_not_also_sent_directly(
             for name in ("kill", "killpg"):
                 patch.setattr(os, name, lambda pid, number: signalled.append(pid))
             ProcessTree(script, os.getsid(script)).send(number)
+        ProcessTree(script, os.getsid(script)).send(SIGKILL)
         assert step in signalled
         assert (child_of_su in signalled) == is_direct
 

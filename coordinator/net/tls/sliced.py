@@ -101,11 +101,11 @@ class SlicedTransport(asyncio.Protocol):
 
     def writelines(self, parts: Iterable[Data]) -> None:
         """Send several pieces of data."""
-        for part in map(memoryview, parts):
+        for part in parts:
             for start in range(0, len(part), SLICE_BYTES):
                 if self.is_closing():
                     return
-                piece = part[start : start + SLICE_BYTES]
+                piece = memoryview(part)[start : start + SLICE_BYTES]
                 if self._is_blocked:
                     self._slices.append(bytes(piece))  # A view would keep the whole part alive.
                     self._queued_bytes += len(piece)

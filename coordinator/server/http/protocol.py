@@ -235,7 +235,8 @@ class HttpProtocol(HttpAdapter):
 
     def _count_unread(self) -> None:
         # While a request is in progress, the application may have the next response or event ready.
-        copies = 1 if self.cycle is None or self.cycle.response_complete else 2
+        cycle: RequestResponseCycle | None = self.cycle
+        copies = 1 if cycle is None or cycle.response_complete else 2
         self._unread_bytes = copies * self.transport.get_write_buffer_size()
         self._charge_buffers()
 

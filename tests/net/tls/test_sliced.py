@@ -10,7 +10,7 @@ import uvloop
 
 from coordinator.net.delivery import lag_of
 from coordinator.net.tls.sliced import HIGH_BYTES, SLICE_BYTES, SlicedTransport
-from tests.net.tls.test_listener import listening
+from tests.net.tls.listening import listening
 from tests.support.waiting import until
 
 pytestmark = [
