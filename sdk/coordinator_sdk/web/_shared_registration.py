@@ -54,7 +54,7 @@ class SharedRegistration(Registration):
     _listed: Instance | None = None
     """The instance as the cluster lists it."""
     _last_ignored: dict[str, object] | None = None
-    """The last change that had no effect, so that a loop which repeats it gets one warning."""
+    """Each field's last change if it had no effect, so that repeating it gets one warning."""
 
     # ------------------------------------------------------------- leaving
 
@@ -177,10 +177,11 @@ class SharedRegistration(Registration):
         if self._body.status == process_status(self._listed)[0]:
             wanted.pop("status", None)  # The owner agrees, even if a check or an operator does not.
         ignored = {name: own for name, own in wanted.items() if own != getattr(self._listed, name)}
-        if ignored and ignored != self._last_ignored:
+        reported = self._last_ignored or {}
+        if any(reported.get(name) != own for name, own in ignored.items()):
             text = "the change to the %s of %s has no effect while another worker owns it: %s"
             _log.warning(text, " and ".join(ignored), self._label, advice)
-        self._last_ignored = ignored
+        self._last_ignored = reported | {name: ignored.get(name) for name in fields}
 
     def _set_gone(self, state: str, reason: str) -> None:
         if state != REPLACED:

@@ -287,6 +287,7 @@ async def test_a_worker_is_warned_only_of_changes_that_have_no_effect(
                 await wait_for(lambda: standby._listed.status == "warning")
             await standby._describe({"zone": "eu"})
             await standby.update(weight=7)
+            await standby.set_status("warning")
             await standby.update(weight=7)
             await wait_for(reported)
             await standby.drain()
