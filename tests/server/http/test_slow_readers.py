@@ -17,9 +17,9 @@ from tests.support.waiting import PATIENCE_SECONDS, until
 
 SILENCE_SECONDS = 12_345.0
 """No other timer has this delay, and it passes only when the test says so."""
-VALUE = b"x" * 1_500_000
-SOCKET_BYTES = 32_768
-STEP_BYTES = 250_000
+VALUE = b"x" * 750_000
+SOCKET_BYTES = 16_384
+STEP_BYTES = 150_000
 """This is more than the sockets buffer, so the member must have sent a part of each step."""
 STEPS = 3
 TIMEOUTS_MAX = 5
@@ -60,7 +60,8 @@ async def test_only_a_reader_that_stops_is_closed(tmp_path: Path, scheme: str, s
         cert_file=certificate,
         key_file=key,
     ) as member:
-        await member.request("PUT", "/v1/kv/a", VALUE)
+        stored = await member.request("PUT", "/v1/kv/a", VALUE)
+        assert stored.status == 200, stored.body
         connections: set[Any] = member.server.server_state.connections
         await until(lambda: not connections)
         port = member.ports[1] if context else member.port
