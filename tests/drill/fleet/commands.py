@@ -21,6 +21,8 @@ from typing import Any
 
 import uvloop
 
+from tests.drill.fleet.independence import unshare_handshake_limit
+
 ROOT = Path(__file__).resolve().parents[3]
 CLIENTS_PER_PROCESS = 2500
 JOINING_AT_ONCE = 100
@@ -184,6 +186,7 @@ def serve(kind: Callable[..., Share]) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     # A full collection of thousands of clients takes seconds, which no real program suffers.
     gc.disable()
+    unshare_handshake_limit()
     settings = json.loads(sys.argv[1])
 
     async def answer() -> None:
