@@ -18,7 +18,7 @@ import coordinator
 from tests.bench.measure import disk_sync, machine_facts
 from tests.bench.peers import report
 from tests.bench.peers.history import RECORDED, History
-from tests.bench.peers.plan import COMPARED, PUBLISHED, ZONES
+from tests.bench.peers.plan import COMPARED, PUBLISHED, TABLES, ZONES
 from tests.bench.peers.results import Run, read_goals
 from tests.bench.peers.rounds import batches, measure
 from tests.bench.peers.servers import FOLDER, OURS, PEERS, Pool
@@ -70,6 +70,7 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.peers", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(COMPARED))
     parser.add_argument("--details", action="store_true", help="select the rows not on that page")
+    parser.add_argument("--tables", nargs="+", choices=TABLES, default=[], help="of that page")
     parser.add_argument("--zones", action="store_true", help="name all rows across zones")
     parser.add_argument("--record", action="store_true", help="record what would be a trial")
     parser.add_argument("--check", action="store_true", help="exit 1 if a row misses its goal")
@@ -82,6 +83,7 @@ def parse(argv: list[str]) -> argparse.Namespace:
     if unknown := [name for name in names if name not in COMPARED]:
         parser.error(f"no such workload: {', '.join(unknown)}; there are {', '.join(COMPARED)}")
     arguments.record |= not names and (arguments.rounds, arguments.seconds) == (ROUNDS, SECONDS)
+    names += [name for table in arguments.tables for name in TABLES[table]]
     if arguments.details:
         names += [name for name in COMPARED if name not in PUBLISHED]
     arguments.names = names or PUBLISHED

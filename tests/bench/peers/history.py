@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from pathlib import Path
 from statistics import median
 
 import msgspec
 from msgspec import Struct
 
-from tests.bench.peers.plan import COMPARED
+from tests.bench.peers.plan import COMPARED, SHOWN_TOGETHER
 from tests.bench.peers.results import Run
 from tests.bench.peers.servers import OURS
 from tests.bench.verdicts import RUNS, Verdict, verdict
@@ -20,8 +21,7 @@ RECORDED = Path(__file__).resolve().with_name("results.json")
 def _conditions(run: Run, name: str) -> list[object]:
     """Return what two runs of a row must share to confirm each other."""
     systems = [one.partition("/")[0] for one in (OURS, *COMPARED[name].against)]
-    machine = [run.machine[key] for key in ("cpu", "cores", "python")]
-    return [run.rounds, run.seconds, *machine, *map(run.versions.get, systems)]
+    return [run.rounds, run.seconds, run.platform, *map(run.versions.get, systems)]
 
 
 def _formatted(value: object, indent: str = "") -> str:
@@ -49,9 +49,15 @@ class History(Struct):
         written.replace(path)
 
     def including(self, run: Run) -> History:
-        """Return a history with a new run, whose rows displace older and incomparable ones."""
+        """Return a history with a new run, whose rows displace older and incomparable ones.
+
+        It also displaces the rows of other machines from the tables to which it contributes.
+        """
+        neighbors = {name for names in SHOWN_TOGETHER if run.rows.keys() & names for name in names}
 
         def stays(number: int, name: str) -> bool:
+            if name in neighbors and self.runs[number].platform != run.platform:
+                return False
             if name not in run.rows:
                 return name in COMPARED
             is_recent = number in list(self.of(name))[1 - RUNS :]
@@ -71,10 +77,15 @@ class History(Struct):
             if (run.has(name, contestant) if contestant else name in run.rows)
         }
 
+    def of_any(self, names: Iterable[str]) -> list[Run]:
+        """Return the runs that have any of these rows."""
+        wanted = set(names)
+        return [run for run in self.runs.values() if wanted & run.rows.keys()]
+
     def values(self, name: str, contestant: str, figure: str = "") -> list[float]:
-        """Return a figure of every round of every run; by default, the row's own figure."""
+        """Return a figure of every round that has it; by default, the row's own figure."""
         runs, figure = self.of(name, contestant).values(), figure or COMPARED[name].figure
-        return [one[figure] for run in runs for one in run.rows[name][contestant]]
+        return [one[figure] for run in runs for one in run.rows[name][contestant] if figure in one]
 
     def median(self, name: str, contestant: str, figure: str = "") -> float:
         """Return the median of those values."""

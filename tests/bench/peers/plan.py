@@ -58,6 +58,7 @@ class Compared:
         members: The size of the cluster.
         client: The program that loads every system; by default each has its own.
         placement: Set if the members use TLS, a login and delayed links.
+        failed: The key of the percentage of calls that failed or hung, shown beside the figure.
     """
 
     title: str
@@ -68,6 +69,7 @@ class Compared:
     members: int = 1
     client: str = ""
     placement: Placement | None = None
+    failed: str = ""
 
     @property
     def is_time(self) -> bool:
@@ -77,7 +79,7 @@ class Compared:
     @property
     def work(self) -> Compared:
         """The row without its presentation; equal for rows that are measured together."""
-        return replace(self, title="", figure="", unit="")
+        return replace(self, title="", figure="", unit="", failed="")
 
     def program(self, contestant: str) -> tuple[str, str]:
         """Return the client module of a contestant, and the workload's name in it."""
@@ -255,7 +257,16 @@ FAIRNESS = {
     )
 }
 FAILOVER = {
-    f"failover_{how}": Compared(title, f"{how}_ms", "ms", ("etcd",), "failover", 3, "failover")
+    f"failover_{how}": Compared(
+        title,
+        f"{how}_ms",
+        "ms",
+        ("etcd",),
+        "failover",
+        3,
+        "failover",
+        failed=f"{how}_failed_percent",
+    )
     for how, title in (
         ("killed", "gap in writes when the leader is killed"),
         ("follower", "gap in writes when a follower freezes"),
@@ -273,3 +284,5 @@ TABLES = {
 }
 """The rows of the performance page, chosen by what users do most and not by their results."""
 PUBLISHED = [name for names in TABLES.values() for name in names]
+SHOWN_TOGETHER = [*TABLES.values(), [*TABLES["zones"], *TABLES["failover"]]]
+"""The rows that must come from one machine. The README's table draws on the last group."""

@@ -53,6 +53,12 @@ class Run(Struct):
     rows: dict[str, dict[str, list[Figures]]] = {}
     note: str = ""
 
+    @property
+    def platform(self) -> str:
+        """The machine's description. Runs with different descriptions never share a table."""
+        text = "{cores} cores of {cpu}, {memory_gb} GB, {system}, {filesystem} and {python}"
+        return text.format(**self.machine)
+
     def has(self, name: str, contestant: str) -> bool:
         """Tell whether both ours and a contestant were measured in a row."""
         return {OURS, contestant} <= self.rows.get(name, {}).keys()

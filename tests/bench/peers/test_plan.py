@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ast
+import asyncio
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -13,7 +14,7 @@ from tests.bench.peers import __main__ as running
 from tests.bench.peers import rounds
 from tests.bench.peers.clients import bursts, failover, native, zoned
 from tests.bench.peers.h2load import LoadFailed, parse
-from tests.bench.peers.plan import COMPARED, LIMIT, TITLES
+from tests.bench.peers.plan import COMPARED, LIMIT, TABLES, TITLES
 from tests.bench.peers.results import Run, missed, read_goals
 from tests.bench.peers.servers import OURS, PEERS, Pool, Program
 from tests.bench.workloads import WORKLOADS
@@ -162,6 +163,32 @@ def test_every_round_has_new_servers(
     (batch,) = rounds.batches(names)
     rounds.measure(batch, Pool({}, tmp_path), running.parse([]))
     assert start.call_count == start.return_value.kill.call_count == starts * running.ROUNDS
+
+
+async def test_errors_and_late_or_missing_answers_count_alike(monkeypatch) -> None:
+    """Only the writes that start within the window count, whenever they end."""
+    clock = Mock()
+    monkeypatch.setattr(failover, "time", clock)
+    client = AsyncMock()
+    writes = failover.TimedWrites(client)
+    slow, end = 2 * failover.HANGING_SECONDS, failover.WINDOW_SECONDS
+    for began, seconds in ((-0.1, slow), (0, 0.01), (0.1, slow), (end - 0.01, 0.02), (end, slow)):
+        clock.monotonic.side_effect = [began, began + seconds]
+        await writes.write()
+    for began, error in ((0.2, ConnectionError), (0.3, asyncio.CancelledError)):
+        clock.monotonic.side_effect = [began]
+        client.write.side_effect = error
+        with pytest.raises(error):
+            await writes.write()
+    assert writes.failed_percent(0) == 60
+
+
+def test_single_tables_are_recorded() -> None:
+    """With another length, they are a trial like any other."""
+    selected = running.parse(["--tables", "zones", "failover"])
+    assert selected.record
+    assert selected.names == TABLES["zones"] + TABLES["failover"]
+    assert not running.parse(["--tables", "zones", "--rounds=1"]).record
 
 
 def test_trials_are_not_recorded() -> None:

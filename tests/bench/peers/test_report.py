@@ -9,14 +9,18 @@ from unittest.mock import Mock
 import pytest
 
 from tests.bench.peers import __main__ as running
-from tests.bench.peers import report
+from tests.bench.peers import report, summary
+from tests.bench.peers.conditions import BUSY_WARNING, conditions
 from tests.bench.peers.history import History
-from tests.bench.peers.plan import COMPARED
+from tests.bench.peers.plan import COMPARED, PUBLISHED
 from tests.bench.peers.results import Run
 from tests.bench.peers.servers import OURS
+from tests.bench.subscribers.page import JUDGED
+from tests.bench.verdicts import Verdict
 
 MACHINE = dict.fromkeys(("cores", "cpu", "memory_gb", "system", "filesystem", "python"), "x")
 COSTS = {"server_cpu_us": 11.0, "client_cpu_us": 22.0, "other_cpu_percent": 1.0}
+TIES = dict.fromkeys(PUBLISHED, Verdict.TIE)
 
 
 def run_of(ours: dict[str, int], etcd: str = "3.5.30") -> Run:
@@ -44,11 +48,13 @@ def test_each_row_keeps_its_last_two_runs() -> None:
 
 
 def test_another_version_of_the_peer_confirms_nothing() -> None:
-    """Each line of the details names its own version and run."""
+    """Each line of the details names its own version and commit."""
     history = history_of(run_of({"fanout": 200, "put_c1": 50}, "3.5.1"), run_of({"fanout": 200}))
     details = report.details(history, {"fanout": {"etcd": {"min": 3}}})
-    assert "| etcd 3.5.1 | 1 | 100 ms p50 | 11.0 / 22.0 | 0.50 | unconfirmed | – |" in details
-    assert "| etcd 3.5.30 | 2 | 100 deliveries/s | 11.0 / 22.0 | 2.00 | unconfirmed |" in details
+    assert "| etcd 3.5.1 | `abc` | 100 ms p50 | 11.0 / 22.0 | 0.50 | unconfirmed | – |" in details
+    assert (
+        "| etcd 3.5.30 | `abc` | 100 deliveries/s | 11.0 / 22.0 | 2.00 | unconfirmed |" in details
+    )
     assert "≥ 3, **missed**" in details
 
 
@@ -70,20 +76,72 @@ def test_a_table_shows_ranges_speeds_and_verdicts() -> None:
     assert win.endswith("| Consul 1.7.3 (an old release): 100 /s (100–100) | 2.00, 2.00 | win |")
 
 
-def test_the_summary_follows_the_verdicts() -> None:
-    """It claims a subject only if all of its rows agree, and leaves no row out."""
-    level = dict.fromkeys(report.HEADLINE, 100)
-    run = run_of(level | {"failover_killed": 9, "lock_2ms_leader": 50, "failover_frozen": 200})
-    assert "faster" not in report.summary(history_of(run))
-    assert report.summary(history_of(run, run)) == (
-        "Compared with etcd, Coordinator is faster at recovery from a process crash; "
-        "faster or level at uncontended locks; "
-        "level at lock hand-overs, registrations, discovery and publishing; "
-        "and level or slower at recovery from a frozen member."
-    )
-    for name in level:
-        run = run_of(level | {name: 200})
-        assert "slower" in report.summary(history_of(run, run))
+def test_no_table_mixes_machines() -> None:
+    """A published table loses the other machine's rows, and the details are split."""
+    old = run_of(dict.fromkeys(("lock_2ms_follower", "failover_frozen", "grpc_put_1x1"), 50))
+    new = run_of({"failover_killed": 50})
+    assert history_of(old, new).runs[1].rows == old.rows
+    new.machine = MACHINE | {"cpu": "another"}
+    history = history_of(old, new)
+    assert list(history.runs[1].rows) == ["grpc_put_1x1"]
+    parts = report.details(history, {}).split("\n\n")
+    tables = dict(zip(parts[::2], parts[1::2], strict=True))
+    for run, name in ((old, "grpc_put_1x1"), (new, "failover_killed")):
+        (caption,) = (caption for caption, table in tables.items() if name in table)
+        assert run.platform in caption
+
+
+def test_the_conditions_state_each_fact_once() -> None:
+    """Tables are named only if they differ, and one busy run is enough for the warning."""
+    first, second = run_of({"fanout": 1}), run_of({"fanout": 1})
+    tables = {"zones": [first, first], "servers": [second]}
+    assert conditions(tables) == conditions({"zones": [first]})
+    second.commit, second.taken_at = "def", "2026-02-02"
+    second.rows["fanout"][OURS][0]["other_cpu_percent"] = 100
+    text = conditions(tables)
+    facts = ["zones", "abc", first.taken_at, "servers", "def", second.taken_at, first.platform]
+    assert all(text.count(fact) == 1 for fact in (*facts, BUSY_WARNING))
+    assert sorted(facts, key=text.index) == facts
+
+
+def test_failed_calls_appear_beside_each_gap() -> None:
+    """A figure that was not recorded is not shown as zero."""
+    name = "failover_frozen"
+    run = run_of({name: 200})
+    assert "%" not in report.comparison(history_of(run), [name])
+    for system, percent in ((OURS, 0), ("etcd", 33.3)):
+        run.rows[name][system][0][COMPARED[name].failed] = percent
+    ours, theirs = report.comparison(history_of(run), [name]).splitlines()[-1].split("|")[2:4]
+    assert " 0.0%" in ours
+    assert " 33.3%" in theirs
+
+
+@pytest.mark.parametrize("others", [Verdict.TIE, Verdict.LOSS])
+def test_the_summary_omits_no_loss(others: Verdict) -> None:
+    """Each published row changes the sentence in its own way, whatever else was lost."""
+    verdicts = dict.fromkeys(PUBLISHED, others)
+    changed = Verdict.LOSS if others is Verdict.TIE else Verdict.TIE
+    sentences = [summary.summary(verdicts | {name: changed}, {}) for name in PUBLISHED]
+    sentences += [summary.summary(verdicts, {word: Verdict.LOSS}) for word in summary.SUBSCRIBERS]
+    sentences.append(summary.summary(verdicts, {}))
+    assert len(set(sentences)) == len(sentences)
+
+
+def test_the_summary_claims_only_confirmed_wins() -> None:
+    """A win at a follower is qualified unless it holds at the leader too."""
+    won = TIES | {"discover_2ms_follower": Verdict.WIN}
+    assert summary.CALLS["discover"] not in summary.summary(TIES, {})
+    assert summary.CALLS["discover"] in summary.summary(won, {})
+    assert "leader" in summary.summary(won, {})
+    assert "leader" not in summary.summary(won | {"discover_2ms_leader": Verdict.WIN}, {})
+    assert summary.summary(won | {"pubsub_redis": Verdict.UNCONFIRMED}, {}) == summary.UNCONFIRMED
+
+
+def test_the_verdicts_against_nats_are_found() -> None:
+    """Each of them has a subject, and the other tables on the page do not contribute."""
+    assert all(any(word in label for word in summary.SUBSCRIBERS) for label in JUDGED)
+    page = "| a | 1 | win |\n<!-- subscribers -->\n| b | 1 | loss |\n<!-- end of subscribers -->"
+    assert report.subscriber_verdicts(page) == {"b": Verdict.LOSS}
 
 
 def test_an_interrupted_run_keeps_its_rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

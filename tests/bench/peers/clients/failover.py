@@ -1,4 +1,4 @@
-"""The longest gap between a client's acknowledged writes when one of three members fails.
+"""The longest gap in writes, and how many fail or hang, when one of three members fails.
 
 The clients are those of the availability drill. The SDK is connected to the failing member, and
 etcd's client takes turns among all members, including that one.
@@ -7,6 +7,7 @@ etcd's client takes turns among all members, including that one.
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import signal
 import sys
@@ -28,6 +29,34 @@ CA = os.environ.get("COORDINATOR_CACERT", "")
 INTERVAL_SECONDS = 0.025
 WRITES = 20
 """How many must succeed before a failure, and after it."""
+WINDOW_SECONDS = 5.0
+"""The writes that start within this time after a failure are counted."""
+HANGING_SECONDS = 0.5
+"""A write that takes longer counts as hanging, even if it succeeds later."""
+
+
+class TimedWrites:
+    """Records how long each of a client's writes took to succeed."""
+
+    def __init__(self, client: Holder) -> None:
+        self._client = client
+        self._seconds_by_start: dict[float, float] = {}
+
+    async def write(self) -> None:
+        """Write once. The duration stays infinite unless the write succeeds."""
+        began = time.monotonic()
+        self._seconds_by_start[began] = math.inf
+        await self._client.write()
+        self._seconds_by_start[began] = time.monotonic() - began
+
+    def failed_percent(self, start: float) -> float:
+        """Return the share of writes that failed or hung, in the window that begins at `start`."""
+        durations = [
+            seconds
+            for began, seconds in self._seconds_by_start.items()
+            if start <= began < start + WINDOW_SECONDS
+        ]
+        return 100 * sum(seconds > HANGING_SECONDS for seconds in durations) / len(durations)
 
 
 async def roles() -> list[int]:
@@ -68,16 +97,18 @@ async def written(probes: list[Probe]) -> None:
             await asyncio.sleep(INTERVAL_SECONDS)
 
 
-async def gaps_ms(
+async def disrupt(
     system: str, ports: list[int], failure: signal.Signals, **standbys: bool
 ) -> Figures:
-    """Signal the first member, and return the gap of each named client. A frozen member resumes."""
+    """Signal the first member, and return each named client's figures. A frozen member resumes."""
     async with AsyncExitStack() as stack:
         probes = []
-        for with_standby in standbys.values():
+        timed = {}
+        for name, with_standby in standbys.items():
             client = await connect(system, ports, with_standby=with_standby)
             stack.push_async_callback(client.close)
-            probes.append(Probe(client.write, client.errors))
+            timed[name] = TimedWrites(client)
+            probes.append(Probe(timed[name].write, client.errors))
         writing = await stack.enter_async_context(asyncio.TaskGroup())
         for probe in probes:
             stack.callback(writing.create_task(probe.run(INTERVAL_SECONDS)).cancel)
@@ -86,9 +117,14 @@ async def gaps_ms(
         os.kill(METER.servers[ports[0]], failure)
         stack.callback(os.kill, METER.servers[ports[0]], signal.SIGCONT)
         await written(probes)
-        return {
-            name: 1000 * longest_gap(probe.successes, start, time.monotonic())[0]
+        gaps = {
+            f"{name}_ms": 1000 * longest_gap(probe.successes, start, time.monotonic())[0]
             for name, probe in zip(standbys, probes, strict=True)
+        }
+        # The member stays frozen until the last write of the window has had its time.
+        await asyncio.sleep(start + WINDOW_SECONDS + HANGING_SECONDS - time.monotonic())
+        return gaps | {
+            f"{name}_failed_percent": writes.failed_percent(start) for name, writes in timed.items()
         }
 
 
@@ -102,9 +138,9 @@ async def failover(system: str, port: int, seconds: float) -> Figures:
     METER.stop(WRITES)
     await client.close()
     return {
-        **await gaps_ms(system, ports[::-1], signal.SIGSTOP, follower_ms=True),
-        **await gaps_ms(system, await roles(), signal.SIGSTOP, frozen_ms=True, new_client_ms=False),
-        **await gaps_ms(system, await roles(), signal.SIGKILL, killed_ms=True),
+        **await disrupt(system, ports[::-1], signal.SIGSTOP, follower=True),
+        **await disrupt(system, await roles(), signal.SIGSTOP, frozen=True, new_client=False),
+        **await disrupt(system, await roles(), signal.SIGKILL, killed=True),
     }
 
 

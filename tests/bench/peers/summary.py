@@ -1,0 +1,103 @@
+"""The README's sentence about performance: the wins in its table, and every published loss."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+
+from tests.bench.peers.plan import COMPARED, NEAR_MS, TITLES
+from tests.bench.verdicts import Verdict
+
+CALLS = {
+    "lock": "uncontended locks",
+    "handover": "lock hand-overs",
+    "register": "registration",
+    "discover": "discovery",
+    "publish": "publishing",
+}
+"""The workloads that have one row at the leader and one at a follower."""
+FAILURES = {
+    "failover_killed": "a killed leader",
+    "failover_frozen": "a frozen leader",
+    "failover_follower": "a frozen follower",
+}
+OTHERS = {
+    "failover_new_client": "failover without a standby connection",
+    "discovery_c50": "HTTP discovery",
+    "grpc_put_1x1": "sequential gRPC puts",
+    "grpc_put_10x10": "concurrent gRPC puts",
+    "grpc_get_10x10": "concurrent gRPC gets",
+    "lock_uncontended_redis": "locks with one caller",
+    "locks_c64_redis": "locks with many callers",
+    "pubsub_redis": "pipelined publishing",
+}
+SUBSCRIBERS = {"latency": "subscriber latency", "CPU": "server CPU use"}
+"""The subjects of the comparison with NATS, by a word in the labels of its rows."""
+HEADLINE = [
+    *(f"{call}_{NEAR_MS}ms_follower" for call in CALLS),
+    "failover_killed",
+    "failover_frozen",
+]
+"""The rows of the README."""
+UNCONFIRMED = "A second run has not yet confirmed all comparisons with other systems."
+
+
+def listed(items: Iterable[str], last: str = " and ", separator: str = ", ") -> str:
+    """Join the distinct items as a sentence lists them."""
+    *others, final = dict.fromkeys(items)
+    return f"{separator.join(others)}{last}{final}" if others else final
+
+
+def _series(subjects: list[str]) -> str:
+    """List subjects, with a serial comma because they may contain conjunctions."""
+    return listed(subjects, ", and " if len(subjects) > 2 else " and ")
+
+
+def _calls(rows: Collection[str], role: str) -> list[str]:
+    return [words for call, words in CALLS.items() if f"{call}_{NEAR_MS}ms_{role}" in rows]
+
+
+def _recovery(rows: Collection[str]) -> list[str]:
+    failures = [words for name, words in FAILURES.items() if name in rows]
+    return [f"recovery from {' or '.join(failures)}"] if failures else []
+
+
+def _wins(won: set[str]) -> list[str]:
+    calls = [
+        call if call in _calls(won, "leader") else f"{call} (with no gain at the leader)"
+        for call in _calls(won, "follower")
+    ]
+    return calls + _recovery(won.intersection(HEADLINE))
+
+
+def _losses(lost: set[str]) -> dict[str, list[str]]:
+    """Describe the lost rows, by the system that won them."""
+    at_leader, at_follower = _calls(lost, "leader"), _calls(lost, "follower")
+    anywhere = [call for call in at_leader if call in at_follower]
+    losses = {"etcd": anywhere.copy()}
+    for member, calls in (("the leader", at_leader), ("a follower", at_follower)):
+        if only_here := [call for call in calls if call not in anywhere]:
+            losses["etcd"].append(f"{listed(only_here)} at {member}")
+    losses["etcd"] += _recovery(lost)
+    for name, words in OTHERS.items():
+        if name in lost:
+            system = COMPARED[name].against[0].partition("/")[0]
+            losses.setdefault(TITLES[system], []).append(words)
+    return {system: subjects for system, subjects in losses.items() if subjects}
+
+
+def summary(verdicts: Mapping[str, Verdict], against_nats: Mapping[str, Verdict]) -> str:
+    """Summarize the verdicts of the published rows, and those of the subscribers' table."""
+    if Verdict.UNCONFIRMED in (*verdicts.values(), *against_nats.values()):
+        return UNCONFIRMED
+    wins = _wins({name for name, one in verdicts.items() if one is Verdict.WIN})
+    losses = _losses({name for name, one in verdicts.items() if one is Verdict.LOSS})
+    labels = " ".join(label for label, one in against_nats.items() if one is Verdict.LOSS)
+    if labels:
+        losses["NATS"] = [subject for word, subject in SUBSCRIBERS.items() if word in labels]
+    lead = f"beats etcd in {_series(wins)}" if wins else "is no faster than etcd in this table"
+    if not losses:
+        return f"Coordinator {lead}."
+    clauses = [f"{system} in {_series(subjects)}" for system, subjects in losses.items()]
+    comma = ";" if any("," in clause for clause in clauses) else ","
+    behind = listed(clauses, f"{comma} and ", f"{comma} ")
+    return f"Coordinator {lead}, {'but' if wins else 'and'} trails {behind}."
