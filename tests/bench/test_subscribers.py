@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from tests.bench.subscribers import __main__ as command
+from tests.bench.subscribers.conditions import this_machine
 from tests.bench.subscribers.goals import missed_goals
 from tests.bench.subscribers.page import PAGES, cells, including, recorded, section
 from tests.bench.subscribers.scenarios import SCENARIOS, Result
 from tests.bench.subscribers.systems import running_ours
 from tests.bench.subscribers.traffic import Ledger
+from tests.bench.subscribers.usage import Usage
+from tests.bench.verdicts import Verdict
 
-WINDOW = {"p50_ms": 1.0, "p99_ms": 2.0, "server_percent": 10.0}
+WINDOW = {"p50_ms": 1.0, "p99_ms": 2.0, "server_percent": 10.0, "idle_percent": 50.0}
 MET: Result = {
-    **dict.fromkeys(("before", "after", "steady"), WINDOW),
+    **dict.fromkeys(("before", "after", "steady", "quiet"), WINDOW),
     **dict.fromkeys(("lost", "repeated", "locks_lost"), 0),
     **{name: [50, 90, 100, 105, 100] for name in ("memory_mb", "stored_mb")},
     **dict.fromkeys(("had_standbys", "regained_standbys"), True),
@@ -59,7 +66,10 @@ def test_catching_up_includes_the_messages_sent_meanwhile() -> None:
         ("users", {"regained_standbys": False}),
         ("users", {"handshakes": {"started": 151, "broken": 100}}),
         ("users", {"slowest_s": 5.1}),
-        ("users", {"steady": WINDOW | {"p99_ms": 4.1}}),
+        ("latency", {"steady": WINDOW | {"p99_ms": 3.1}}),
+        ("latency", {"steady": WINDOW | {"idle_percent": 39}}),
+        ("latency", {"had_standbys": False}),
+        ("latency", {"lost": 1}),
         ("idle", {"memory_mb": [80, 90, 100, 110, 120]}),
         ("idle", {"stored_mb": [1, 2, 3, 4, 5]}),
     ],
@@ -83,12 +93,69 @@ def test_only_runs_of_the_same_code_confirm_each_other() -> None:
     assert including([run], changed) == [changed]
 
 
+def test_idle_users_must_cost_less_than_in_the_baseline() -> None:
+    cheaper = MET | {"quiet": WINDOW | {"server_percent": 7.5}}
+    assert not missed_goals("latency", {"ours": cheaper, "baseline": MET})
+    assert missed_goals("latency", {"ours": MET, "baseline": MET})
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> Result:
+    """A run of `latency` on this machine."""
+    windows = dict.fromkeys(("quiet", "steady"), WINDOW | {"others_percent": 0})
+    return recorded()["relay"]["ours"][-1] | windows | {"machine": this_machine(tmp_path)}
+
+
+def table_of(ours: list[Result], nats: list[Result]) -> str:
+    return section({"latency": {"ours": ours, "nats": nats}}, ["latency"])
+
+
+@pytest.mark.parametrize("fact", ["id", "cpu", "python", "python_build", "load_before"])
+def test_only_runs_on_one_machine_and_build_are_compared(
+    fact: str, run: Result, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """This holds for the table, for the runs in a cell, and for the goals after ``--only``."""
+    assert fact in run["machine"]
+    other = run | {"machine": run["machine"] | {fact: "another"}}
+    is_comparable = fact == "load_before"
+    assert ("|" in table_of([run], [other])) == is_comparable
+    assert (other in including([other], run)) == is_comparable
+    monkeypatch.setattr(command, "recorded", lambda: {"latency": {"nats": [other]}})
+    monkeypatch.setattr(command, "RECORDED", tmp_path / "results.json")
+    monkeypatch.setattr(command, "PAGES", {})
+    assert ("nats" in command.record("latency", "ours", run)) == is_comparable
+
+
+def test_a_table_has_one_size(run: Result) -> None:
+    assert "|" not in table_of([run], [run | {"size": 1}])
+
+
+def test_a_verdict_needs_two_runs_of_each_system(run: Result) -> None:
+    assert Verdict.UNCONFIRMED in table_of([run, run], [run])
+    assert Verdict.UNCONFIRMED in table_of([run], [run, run])
+    assert Verdict.UNCONFIRMED not in table_of([run, run], [run, run])
+
+
+@pytest.mark.medium
+@pytest.mark.process
+def test_the_cpu_time_of_a_stopped_server_still_counts() -> None:
+    """The tiny runs cannot show this, because with ``--forked`` their servers are not children."""
+    with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as server:
+        pids = [server.pid]
+        usage = Usage(SimpleNamespace(pids=pids.copy), SimpleNamespace(processes=[]))
+        server.communicate(b"\n")
+    pids.clear()
+    assert usage.so_far()["server_s"] > 0
+
+
 @pytest.mark.slow
 @pytest.mark.process
-@pytest.mark.parametrize("scenario", ["relay", "users", "idle"])
+@pytest.mark.parametrize("scenario", ["relay", "latency", "users", "idle"])
 async def test_a_tiny_run_yields_its_figures(scenario: str, tmp_path: Path) -> None:
     """A scenario works on real members, and delivers each message once."""
     result = await SCENARIOS[scenario](partial(running_ours, tmp_path), 4, 0.01)
     assert cells(scenario, result)
     assert not result.get("lost")
     assert not result.get("repeated")
+    if scenario == "users":
+        assert result["handshakes"]["finished"] > 0

@@ -1,7 +1,7 @@
 """``python -m tests.bench.subscribers [SCENARIO...] [--check]``: measure subscribers beside NATS.
 
-Unless ``--divide`` is given, each result is added to results.json, which keeps the latest runs of
-one commit. The figures on the pages are written from it.
+Except in a trial, each result is added to results.json, which keeps the latest runs of one commit.
+The figures on the pages are written from it.
 """
 
 from __future__ import annotations
@@ -16,11 +16,12 @@ from functools import partial
 from pathlib import Path
 
 from coordinator_sdk import __version__
-from tests.bench.measure import machine_facts
 from tests.bench.peers.servers import Program, nats_program
 from tests.bench.report import ROOT, replaced, tested_commit
+from tests.bench.subscribers.conditions import comparable, this_machine
 from tests.bench.subscribers.goals import missed_goals
-from tests.bench.subscribers.page import PAGES, RECORDED, including, recorded, section
+from tests.bench.subscribers.page import PAGES, RECORDED, cells, including, recorded, section
+from tests.bench.subscribers.restarts import patience
 from tests.bench.subscribers.scenarios import SCENARIOS, SIZES, Result
 from tests.bench.subscribers.systems import running_nats, running_ours
 from tests.drill.fleet.commands import note
@@ -31,40 +32,55 @@ TRIAL_TIME_SCALE = 0.2
 SCENARIO_SECONDS_MAX = 1500
 
 
-def measure(scenario: str, system: str, nats: Program, size: int, divide: int) -> Result:
+def measure(
+    scenario: str, system: str, nats: Program, size: int, divide: int, source: Path = ROOT
+) -> Result:
     """Run one scenario on new servers of one system."""
     began, size = time.time(), (size or SIZES[scenario]) // divide
+    timeout = patience(SCENARIO_SECONDS_MAX, size) if scenario == "users" else SCENARIO_SECONDS_MAX
     SCRATCH.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=SCRATCH, prefix="run-") as name:
         scratch, is_ours = Path(name), system == "ours"
-        start = partial(running_ours, scratch) if is_ours else partial(running_nats, nats, scratch)
+        if is_ours:
+            start = partial(running_ours, scratch, source=source)
+        else:
+            start = partial(running_nats, nats, scratch)
         run = SCENARIOS[scenario](start, size, 1 if divide == 1 else TRIAL_TIME_SCALE)
         return {
             "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
-            "machine": machine_facts(scratch),
+            "machine": this_machine(scratch),
             "version": __version__ if is_ours else nats.version(),
             "commit": tested_commit() if is_ours else "",
             "syncs": True,
             "size": size,
-            **asyncio.run(asyncio.wait_for(run, SCENARIO_SECONDS_MAX)),
+            **asyncio.run(asyncio.wait_for(run, timeout)),
             "seconds": round(time.time() - began, 1),
         }
 
 
 def record(scenario: str, system: str, result: Result) -> dict[str, Result]:
-    """Merge a result into the recorded ones; return the latest ones of its scenario."""
+    """Merge a result into the recorded ones; return each system's latest comparable one."""
     results = recorded()
     sides = results.setdefault(scenario, {})
     sides[system] = including(sides.get(system, []), result)
     RECORDED.write_text(json.dumps(results, indent=2) + "\n")
     write_page()
-    return {name: runs[-1] for name, runs in sides.items()}
+    return {name: runs[-1] for name, runs in sides.items() if comparable(runs, result)}
 
 
 def write_page() -> None:
     """Write the recorded results into the pages."""
     for page, scenarios in PAGES.items():
         page.write_text(replaced(page.read_text(), section(recorded(), scenarios)))
+
+
+def report(scenario: str, system: str, result: Result) -> None:
+    """Print the figures of one run, and why its handshakes were abandoned."""
+    note(f"{scenario}, {system}: {result}")
+    for label, figure in cells(scenario, result).items():
+        note(f"  {label}: {figure}")
+    for cause, figures in result.get("handshakes", {}).get("causes", {}).items():
+        note("    {count:,} after {mean_age_s:.1f} s on average: ".format(**figures) + cause)
 
 
 def main(argv: list[str]) -> int:
@@ -74,12 +90,18 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--check", action="store_true", help="exit 1 if a goal is missed")
     parser.add_argument("--only", choices=SYSTEMS, help="measure only one system")
     parser.add_argument("--divide", type=int, default=1, help="divide all sizes, for a short trial")
-    parser.add_argument("--size", type=int, default=0, help="record this many topics instead")
+    parser.add_argument("--size", type=int, default=0, help="use this many topics or users")
+    parser.add_argument("--trial", action="store_true", help="record nothing, even at full size")
+    parser.add_argument("--baseline", type=Path, help="a source tree of 0.10.0, for `latency`")
     parser.add_argument("--page", action="store_true", help="only rewrite the page")
     parser.add_argument("--peers", type=Path, default=ROOT / ".data" / "bench-peers")
     arguments = parser.parse_args(argv)
     if unknown := set(arguments.scenarios) - set(SCENARIOS):
         parser.error(f"there is no scenario {min(unknown)}")
+    if arguments.baseline and (arguments.scenarios != ["latency"] or arguments.only == "nats"):
+        parser.error("--baseline applies only to Coordinator in the scenario latency")
+    if arguments.baseline and not (arguments.baseline / "coordinator").is_dir():
+        parser.error(f"{arguments.baseline} is not a source tree")
     if arguments.page:
         write_page()
         return 0
@@ -92,9 +114,14 @@ def main(argv: list[str]) -> int:
         sides = {}
         for system in systems:
             sides[system] = measure(scenario, system, nats, arguments.size, arguments.divide)
-            note(f"{scenario}, {system}: {sides[system]}")
-            if arguments.divide == 1:
+            report(scenario, system, sides[system])
+            if arguments.divide == 1 and not arguments.trial:
                 sides = record(scenario, system, sides[system])
+        if arguments.baseline:
+            source = arguments.baseline.resolve()
+            run = measure(scenario, "ours", nats, arguments.size, arguments.divide, source)
+            sides["baseline"] = run | {"version": "", "commit": ""}
+            report(scenario, "baseline", sides["baseline"])
         results[scenario] = {system: [run] for system, run in sides.items()}
         if "ours" in systems:
             missed += [f"MISSED: {scenario}: {goal}" for goal in missed_goals(scenario, sides)]

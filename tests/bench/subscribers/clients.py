@@ -12,7 +12,7 @@ from coordinator_sdk import TLS, Client, Token
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.topics import Subscription
 from coordinator_sdk.trust import dialling_context
-from tests.bench.subscribers.handshakes import count_handshakes
+from tests.bench.subscribers.handshakes import Handshakes
 from tests.bench.subscribers.nats import NatsClient
 from tests.drill.fleet.commands import Share, serve
 
@@ -73,6 +73,9 @@ class Subscribers(Share):
         del self._arrivals[:ARRIVALS_PER_ANSWER]
         return oldest
 
+    async def expect_restart(self, port: int) -> None:
+        """Note that a server restarts between this call and `expect_recovery`."""
+
     async def expect_recovery(self) -> None:
         """Count each client as recovered only once it has been seen subscribed after this call.
 
@@ -99,7 +102,14 @@ class SdkSubscribers(Subscribers):
         link = Client(*self._urls, tls=self._tls)._link
         self._tls_contexts = link.tls_contexts
         both = (link.tls_contexts, link.tls_contexts.for_standbys)
-        count_handshakes(self.counts, *(each.context(link.endpoint) for each in both))
+        self._handshakes = Handshakes(self.counts, *(each.context(link.endpoint) for each in both))
+
+    async def expect_restart(self, port: int) -> None:
+        self._handshakes.restarting_port = port
+
+    async def expect_recovery(self) -> None:
+        self._handshakes.restarting_port = 0
+        await super().expect_recovery()
 
     def is_subscribed(self, client: Client) -> bool:
         conversation = client._link.conversation

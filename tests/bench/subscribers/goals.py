@@ -5,7 +5,11 @@ from __future__ import annotations
 from tests.bench.subscribers.scenarios import LIVE_SECONDS_MAX, STAGES, Result
 
 TIMES_BEFORE_MAX = 1.2
-TIMES_NATS_MAX = 2
+TIMES_NATS_MAX = 1.5
+TIMES_BASELINE_MAX = 0.75
+"""The members' CPU use with idle users, compared with that of release 0.10.0."""
+IDLE_PERCENT_MIN = 40
+"""On a busier machine, latency measures the wait for a core."""
 HANDSHAKES_PER_BREAK_MAX = 1.5
 GROWTH_MAX = 1.1
 """Usage has leveled off if its peak is at most this multiple of its peak up to the middle stage."""
@@ -21,12 +25,34 @@ def missed_goals(scenario: str, sides: dict[str, Result]) -> list[str]:
         }
     else:
         goals = {"no lost or repeated message": not (ours["lost"] or ours["repeated"])}
-        goals |= _user_goals(sides) if scenario == "users" else _reconnect_goals(ours)
+        if scenario == "latency":
+            goals |= _latency_goals(sides)
+        elif scenario == "users":
+            goals |= _user_goals(sides)
+        else:
+            goals |= _reconnect_goals(ours)
     return [goal for goal, is_met in goals.items() if not is_met]
 
 
 def _levels_off(peaks: list[float]) -> bool:
     return max(peaks) <= GROWTH_MAX * max(peaks[: STAGES // 2 + 1])
+
+
+def _latency_goals(sides: dict[str, Result]) -> dict[str, bool]:
+    ours = sides["ours"]
+    idle_percent = min(run["steady"]["idle_percent"] for run in sides.values())
+    goals = {
+        "a standby for every user": ours["had_standbys"],
+        f"a machine that is at least {IDLE_PERCENT_MIN}% idle": idle_percent >= IDLE_PERCENT_MIN,
+    }
+    if nats := sides.get("nats"):
+        times = ours["steady"]["p99_ms"] / nats["steady"]["p99_ms"]
+        goals[f"a p99 within {TIMES_NATS_MAX} × that of NATS"] = times <= TIMES_NATS_MAX
+    if baseline := sides.get("baseline"):
+        times = ours["quiet"]["server_percent"] / baseline["quiet"]["server_percent"]
+        goal = f"CPU use with idle users within {TIMES_BASELINE_MAX} × that of the baseline"
+        goals[goal] = times <= TIMES_BASELINE_MAX
+    return goals
 
 
 def _user_goals(sides: dict[str, Result]) -> dict[str, bool]:
@@ -42,8 +68,6 @@ def _user_goals(sides: dict[str, Result]) -> dict[str, bool]:
         f"at most {HANDSHAKES_PER_BREAK_MAX} handshakes for each broken connection": is_frugal,
     }
     if nats := sides.get("nats"):
-        times = ours["steady"]["p99_ms"] / nats["steady"]["p99_ms"]
-        goals[f"a steady p99 within {TIMES_NATS_MAX} × that of NATS"] = times <= TIMES_NATS_MAX
         goals["no delivery slower than the slowest of NATS"] = (
             ours["slowest_s"] <= nats["slowest_s"]
         )

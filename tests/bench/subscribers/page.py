@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from tests.bench.report import ROOT, number
+from tests.bench.subscribers.conditions import comparable
 from tests.bench.subscribers.holder import LOCKS
 from tests.bench.subscribers.scenarios import OUTAGE_SECONDS, Result
 from tests.bench.verdicts import verdict
 
 PAGES = {
-    ROOT / "docs" / "performance.md": ("users",),
+    ROOT / "docs" / "performance.md": ("latency", "users"),
     ROOT / "tests" / "bench" / "RESULTS.md": ("wildcard", "relay", "idle"),
 }
 RECORDED = Path(__file__).with_name("results.json")
@@ -23,14 +24,17 @@ BUSY_WARNING = "**Other programs kept the machine busy in some of these runs.**"
 TITLES = {
     "wildcard": "One wildcard over {size:,} topics, disconnected for {outage:g} s",
     "relay": "A relay with {size:,} subscriptions, disconnected for {outage:g} s",
+    "latency": "{size:,} end users, with spare CPU",
     "users": "{size:,} end users, through a rolling restart",
     "idle": "{size:,} short-lived topics",
 }
 JUDGED: dict[str, Callable[[Result], float]] = {
-    "Median latency before the restart (ms)": lambda run: run["steady"]["p50_ms"],
-    "p99 latency before the restart (ms)": lambda run: run["steady"]["p99_ms"],
+    "Median latency (ms)": lambda run: run["steady"]["p50_ms"],
+    "p99 latency (ms)": lambda run: run["steady"]["p99_ms"],
+    "Servers' CPU with messages (% of one core)": lambda run: run["steady"]["server_percent"],
+    "Servers' CPU without messages (% of one core)": lambda run: run["quiet"]["server_percent"],
 }
-"""The rows of the end users that get a verdict. The others depend on the load generator."""
+"""The rows of `latency` that get a verdict."""
 
 Results = dict[str, dict[str, list[Result]]]
 """The runs by scenario and system, the oldest first."""
@@ -43,20 +47,21 @@ def recorded() -> Results:
 
 def including(runs: list[Result], new: Result) -> list[Result]:
     """Add a run to the latest ones that had the same conditions."""
-    keys = ("commit", "version", "size")
+    keys = ("commit", "version")
     alike = [run for run in runs if all(run[key] == new[key] for key in keys)]
-    return [*(run for run in alike if _machine(run) == _machine(new)), new][-RUNS_KEPT:]
+    return [*comparable(alike, new), new][-RUNS_KEPT:]
 
 
 def section(results: Results, scenarios: Iterable[str]) -> str:
     """Return a table for each of these scenarios, between the markers."""
     lines = ["<!-- subscribers: written by `python -m tests.bench.subscribers` -->", ""]
     for scenario in scenarios:
-        if len(sides := results.get(scenario, {})) == 2:
-            ours, nats = sides["ours"], sides["nats"]
+        sides = results.get(scenario, {})
+        ours = sides.get("ours")
+        if ours and (nats := comparable(sides.get("nats", []), ours[-1])):
             lines += [*_table(scenario, ours, nats), "", _conditions(ours, nats), ""]
         else:
-            lines += [f"The scenario `{scenario}` has not been measured on both systems.", ""]
+            lines += [f"The scenario `{scenario}` has no comparable runs of both systems.", ""]
     return "\n".join([*lines, "<!-- end of subscribers -->"])
 
 
@@ -71,8 +76,6 @@ def _conditions(ours: list[Result], nats: list[Result]) -> str:
         f"clients sharing {_machine(last)}."
     )
     sentences = [measured]
-    if (_machine(nats[-1]), nats[-1]["size"]) != (_machine(last), last["size"]):
-        sentences.append(f"NATS had {nats[-1]['size']:,} topics, on {_machine(nats[-1])}.")
     if any(one["others_percent"] >= BUSY_PERCENT for run in ours + nats for one in _windows(run)):
         sentences.append(BUSY_WARNING)
     return " ".join(sentences)
@@ -88,7 +91,7 @@ def _table(scenario: str, ours: list[Result], nats: list[Result]) -> list[str]:
             pairs = [(figure(one), figure(other)) for one, other in zip(ours, nats, strict=False)]
             result = verdict(pairs, lower_is_better=True)
         rows.append([label, _cell(scenario, label, ours), _cell(scenario, label, nats), result])
-    columns = 4 if scenario == "users" else 3
+    columns = 4 if scenario == "latency" else 3
     return [f"| {' | '.join(row[:columns])} |" for row in rows]
 
 
@@ -98,6 +101,11 @@ def _cell(scenario: str, label: str, runs: list[Result]) -> str:
 
 def cells(scenario: str, run: Result) -> dict[str, str]:
     """Return the figures of one run, by the labels of the rows."""
+    if scenario == "latency":
+        return {
+            **{label: number(figure(run)) for label, figure in JUDGED.items()},
+            "Idle share of the machine with messages (%)": f"{run['steady']['idle_percent']:.0f}",
+        }
     if scenario == "users":
         return _user_cells(run)
     if scenario == "idle":
@@ -122,16 +130,17 @@ def _user_cells(run: Result) -> dict[str, str]:
         values = [restart[figure] for restart in run["restarts"]]
         return "timeout" if None in values else number(max(values))
 
-    steady = run["steady"]
+    def total(figure: str) -> str:
+        return number(sum(restart[figure] for restart in run["restarts"]))
+
     column = {
-        **{label: number(figure(run)) for label, figure in JUDGED.items()},
         "Slowest delivery during the restart (s)": number(run["slowest_s"]),
         "Messages lost": f"{run['lost']:,}",
         "Messages repeated": f"{run['repeated']:,}",
         "Connecting all users from nothing (s)": number(run["cold_start_s"]),
         "Slowest recovery from one server's restart (s)": longest("recovery_s"),
-        "Servers' CPU before the restart (% of one core)": f"{steady['server_percent']:.0f}",
-        "Load generator's CPU at that time (% of one core)": f"{steady['client_percent']:.0f}",
+        "Servers' CPU time in all recoveries (s)": total("server_s"),
+        "Load generator's CPU time in all recoveries (s)": total("client_s"),
         "Longest delay inside the load generator (s)": longest("generator_delay_s"),
     }
     if handshakes := run.get("handshakes"):
@@ -147,7 +156,7 @@ def _user_cells(run: Result) -> dict[str, str]:
 
 
 def _windows(run: Result) -> list[Result]:
-    return [run[name] for name in ("steady", "before", "after") if name in run]
+    return [run[name] for name in ("quiet", "steady", "before", "after") if name in run]
 
 
 def _series(values: list[float], unit: str) -> str:

@@ -1,4 +1,4 @@
-"""The four scenarios, each of which runs on either system."""
+"""The scenarios, each of which runs on either system."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from coordinator_sdk.testing import free_port
 from tests.bench.meter import cpu_seconds_of
 from tests.bench.subscribers import clients as subscribers
 from tests.bench.subscribers import holder as lock_holder
-from tests.bench.subscribers.restarts import STANDBY_SECONDS, restart_in_turn
+from tests.bench.subscribers.restarts import USERS, restart_in_turn, wait_for_standbys
 from tests.bench.subscribers.systems import (
     ALL_TOPICS,
     BACKEND,
@@ -25,13 +25,14 @@ from tests.bench.subscribers.systems import (
     user_of,
 )
 from tests.bench.subscribers.traffic import WRITES_PER_SECOND, Traffic
+from tests.bench.subscribers.usage import Usage
 from tests.drill.fleet.commands import ClientProcesses, client_processes, note
 from tests.support.production import certificate
 from tests.support.tcp_proxy import Proxy
 
 WARM_UP_SECONDS = 3.0
 WINDOW_SECONDS = 10.0
-USERS_WINDOW_SECONDS = 20.0
+LATENCY_WINDOW_SECONDS = 20.0
 OUTAGE_SECONDS = 5.0
 LIVE_SECONDS_MAX = 2.0
 IDLE_SECONDS = 2
@@ -90,17 +91,35 @@ async def _reconnect(start: Start, size: int, patterns: list[str], time_scale: f
     }
 
 
+async def latency(start: Start, size: int, time_scale: float) -> Result:
+    """Measure three servers with spare CPU, first under idle end users and then with messages."""
+    patterns = {user_of(number): [topic_of(number)] for number in range(size)}
+    async with start(Setup(members=3)) as system:
+        await _create_topics(system, size)
+        async with _subscribed(system, system.ports, patterns) as (clients, _):
+            is_settled = not isinstance(system, Ours) or await wait_for_standbys(clients)
+            await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+            usage = Usage(system, clients)
+            await asyncio.sleep(LATENCY_WINDOW_SECONDS * time_scale)
+            quiet = usage.so_far()
+            traffic = Traffic(system, clients, size)
+            async with traffic.flowing():
+                await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+                steady = await traffic.measure(LATENCY_WINDOW_SECONDS * time_scale)
+    return {"had_standbys": is_settled, "quiet": quiet, "steady": steady, **traffic.ledger.counts()}
+
+
 async def users(start: Start, size: int, time_scale: float) -> Result:
     """Restart three servers in turn, under end users who each have a connection and a topic."""
     patterns = {user_of(number): [topic_of(number)] for number in range(size)}
     async with start(Setup(members=3)) as system, _holding_locks(system) as holder:
         await _create_topics(system, size)
         async with _subscribed(system, system.ports, patterns) as (clients, cold_start_s):
-            is_settled = holder is None or await clients.until_all("standbys", STANDBY_SECONDS)
+            is_settled = holder is None or await wait_for_standbys(clients)
             traffic = Traffic(system, clients, size)
             async with traffic.flowing():
                 await asyncio.sleep(WARM_UP_SECONDS * time_scale)
-                steady = await traffic.measure(USERS_WINDOW_SECONDS * time_scale)
+                steady = await traffic.measure(WINDOW_SECONDS * time_scale)
                 note(f"steady: {steady}")
                 restarts = await restart_in_turn(system, clients, holder, traffic)
         return {
@@ -174,5 +193,5 @@ async def _subscribed(
         yield clients, seconds
 
 
-SCENARIOS = {"wildcard": wildcard, "relay": relay, "users": users, "idle": idle}
-SIZES = {"wildcard": 100_000, "relay": 5000, "users": 5000, "idle": 500_000}
+SCENARIOS = {"wildcard": wildcard, "relay": relay, "latency": latency, "users": users, "idle": idle}
+SIZES = {"wildcard": 100_000, "relay": 5000, "latency": 1000, "users": USERS, "idle": 500_000}

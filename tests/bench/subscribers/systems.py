@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import sys
 import urllib.request
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from coordinator_sdk import TLS, Client, Password
 from coordinator_sdk.testing import free_port
 from tests.bench.peers.servers import PeerProcesses, Program
 from tests.bench.subscribers.nats import NANOSECONDS, STREAM, NatsClient
+from tests.drill.fleet.commands import ROOT, python_path
 from tests.support import production
 from tests.support.issuer import Issuer, issuers_file, issuing
 from tests.support.processes import START_SECONDS, start
@@ -90,15 +92,22 @@ class Ours:
 
 
 @contextlib.asynccontextmanager
-async def running_ours(directory: Path, setup: Setup) -> AsyncIterator[Ours]:
-    """Run Coordinator, with one role for all end users and one for the backend."""
+async def running_ours(directory: Path, setup: Setup, source: Path = ROOT) -> AsyncIterator[Ours]:
+    """Run the members of a source tree, with one role for all end users and one for the backend."""
     with issuing("https://app.example.com") as issuer:
         options = [f"--oidc-issuers-file={issuers_file(directory, **{ISSUER: issuer.table()})}"]
         if setup.advertised_port:
             options.append(f"--advertise-client-urls=https://127.0.0.1:{setup.advertised_port}")
         if setup.idle_seconds:
             options.append(f"--auto-compaction-retention={setup.idle_seconds}s")
-        cluster = production.ProductionCluster(directory, setup.members, options=options)
+        cluster = production.ProductionCluster(
+            directory,
+            setup.members,
+            options=options,
+            environment={"PYTHONPATH": python_path(source)},
+        )
+        for member in cluster.members:
+            member.command = [sys.executable, "-P", "-m", "coordinator", "serve"]
         try:
             await asyncio.to_thread(cluster.start, START_SECONDS)
             async with _client(cluster, Password("root", production.ROOT_PASSWORD)) as root:

@@ -9,10 +9,10 @@ import random
 import time
 from collections.abc import AsyncIterator, Iterable
 
-from tests.bench.measure import Idleness, latencies
-from tests.bench.meter import cpu_seconds_of
+from tests.bench.measure import latencies
 from tests.bench.subscribers.clients import ARRIVALS_PER_ANSWER
 from tests.bench.subscribers.systems import PAYLOAD_BYTES, System, topic_of
+from tests.bench.subscribers.usage import Usage
 from tests.drill.fleet.commands import ClientProcesses
 
 WRITES_PER_SECOND = 100
@@ -104,20 +104,9 @@ class Traffic:
 
     async def measure(self, seconds: float) -> dict[str, float]:
         """Measure the latency, and the CPU use in percent of one core."""
-        first, began, idleness = len(self.ledger.sent) - 1, time.monotonic(), Idleness()
-        before = self._cpu_seconds()
+        first, meter = len(self.ledger.sent) - 1, Usage(self._system, self._clients)
         await asyncio.sleep(seconds)
-        servers, clients = (now - was for now, was in zip(self._cpu_seconds(), before, strict=True))
-        elapsed = time.monotonic() - began
-        usage = {
-            "server_percent": 100 * servers / elapsed,
-            "client_percent": 100 * clients / elapsed,
-            "others_percent": idleness.others_percent(servers + clients),
-        }
+        usage = meter.so_far()
         numbers = range(first, len(self.ledger.sent))
         await self.delivered()
         return latencies(self.ledger.delays(numbers)) | usage
-
-    def _cpu_seconds(self) -> tuple[float, float]:
-        servers = sum(map(cpu_seconds_of, self._system.pids()))
-        return servers, sum(cpu_seconds_of(process.pid) for process in self._clients.processes)
