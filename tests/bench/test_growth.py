@@ -8,11 +8,10 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.bench.growth import __main__ as growth
-from tests.bench.growth.__main__ import BEGIN, END, PICTURE, Outcome, tables
+from tests.bench.growth.__main__ import PAGE, PICTURE, Outcome, tables
 from tests.bench.growth.curves import CPU_US_MIN, NOTHING, PUT_FACTOR_MAX, Curve, complaints
 from tests.bench.growth.pages import page_complaints, page_table
 from tests.bench.growth.picture import sheet, slowest
-from tests.bench.report import PAGE, replaced
 
 SIZES = [10, 100, 1000]
 
@@ -66,6 +65,7 @@ def test_a_bad_result_stands_and_a_partial_run_writes_no_page(monkeypatch, tmp_p
         assert growth.main([name, "--check"]) == 1
     assert measured == growth.NAMES
     assert not (tmp_path / "picture").exists()
+    assert not (tmp_path / "page").exists()
 
 
 def test_the_picture_has_every_call() -> None:
@@ -80,7 +80,7 @@ def test_the_picture_has_every_call() -> None:
 
 
 def test_the_page_has_the_picture_and_the_tables() -> None:
-    """The page has a place for both tables, and shows the picture."""
+    """The page has both tables, and shows the picture."""
     rows = slowest([curve(NOTHING, [0.0] * 3, 2.0), curve("put", [10.0] * 3, 3.0)])
     assert rows[2:] == [
         f"| {NOTHING} | 2.00 … 2.00 ms |",
@@ -91,9 +91,7 @@ def test_the_page_has_the_picture_and_the_tables() -> None:
         "| keys | 0.20 % |",
     ]
     assert len(page_complaints({"keys": 0.1, "locks": 0.1, "topics": 1.5})) == 1
-    page = PAGE.read_text()
-    assert page.count(BEGIN) == page.count(END) == 1
     written = "\n".join(tables([Outcome("today", 3.0, [curve("put", [10.0] * 3)], {"keys": 0.2})]))
-    assert f"(../../docs/img/{PICTURE.name})" in written
-    assert replaced(replaced(page, written), written).count("## Scaling with data size") == 1
-    assert PICTURE.is_file() == (f"(../../docs/img/{PICTURE.name})" in page)
+    assert f"({PICTURE.relative_to(PAGE.parent)})" in written
+    assert "| put: " in written
+    assert "| keys | " in written

@@ -2,8 +2,8 @@
 
 Ever more keys, watches, sessions, topics and so on, each on a fresh member, and beside etcd where
 it has the same: what a call costs the member's processor, and how long a put of another client
-takes at most meanwhile. Only a complete run redraws the picture and rewrites the tables of
-tests/bench/RESULTS.md.
+takes at most meanwhile. Only a complete run draws the picture and writes the tables of
+bench-results/growth/README.md.
 """
 
 from __future__ import annotations
@@ -23,23 +23,22 @@ from tests.bench.growth.pages import measure_pages, page_complaints, page_table
 from tests.bench.growth.picture import sheet, slowest
 from tests.bench.growth.subjects import ALONE, BESIDE_ETCD
 from tests.bench.measure import Idleness, machine_facts
-from tests.bench.report import PAGE, ROOT, replaced
+from tests.bench.report import ROOT
 
-BEGIN = "<!-- growth: written by `python -m tests.bench.growth` -->"
-END = "<!-- end of growth -->"
 TEXT = """\
-## Scaling with data size
+# Scaling with data size
 
 The charts show a member's CPU time per call, in microseconds, against the number of keys, watches,
 sessions and other objects. Both axes are logarithmic, so a flat line means that the cost does not
 depend on the size. etcd is measured with the same client and calls.
 
-![CPU time per call against the number of objects](../../docs/img/growth.svg)
+![CPU time per call against the number of objects](growth.svg)
 
 The first table shows another client's slowest put during each operation. A dash means that no put
 overlapped the operation. The second table shows the cost of monitoring."""
-PICTURE = ROOT / "docs" / "img" / "growth.svg"
 RESULTS = ROOT / "bench-results" / "growth"
+PAGE = RESULTS / "README.md"
+PICTURE = RESULTS / "growth.svg"
 PEERS = ROOT / ".data" / "bench-peers"
 SUBJECTS = {subject.__name__: subject for subject in (*BESIDE_ETCD, *ALONE)}
 PAGES = "pages"
@@ -87,13 +86,13 @@ def measure(name: str, part: int, scratch: Path) -> Outcome:
 
 
 def tables(outcomes: list[Outcome]) -> list[str]:
-    """Give the part of the page that is written by the machine."""
+    """Return the lines of the page."""
     taken = "; ".join(dict.fromkeys(outcome.taken for outcome in outcomes))
     others = max(outcome.others_percent for outcome in outcomes)
     facts = f"Measured on {taken}. Other programs used at most {others:.0f} % of one core."
     curves = [curve for outcome in outcomes for curve in outcome.curves]
     pages = {page: cost for outcome in outcomes for page, cost in outcome.pages.items()}
-    return [BEGIN, "", TEXT, "", facts, "", *slowest(curves), "", *page_table(pages), "", END]
+    return [TEXT, "", facts, "", *slowest(curves), "", *page_table(pages), ""]
 
 
 def main(argv: list[str]) -> int:
@@ -119,7 +118,7 @@ def main(argv: list[str]) -> int:
         (RESULTS / f"{name}.json").write_bytes(msgspec.json.encode(outcome))
     if arguments.part == 1 and not arguments.names:
         PICTURE.write_text(sheet([curve for outcome in outcomes for curve in outcome.curves]))
-        PAGE.write_text(replaced(PAGE.read_text(), "\n".join(tables(outcomes))))
+        PAGE.write_text("\n".join(tables(outcomes)))
         print(f"{PICTURE} and {PAGE} have these figures")
     for line in found:
         print(f"GROWS TOO FAST: {line}")
