@@ -8,6 +8,7 @@ import ssl
 import tempfile
 from typing import TYPE_CHECKING
 
+from ._tls_records import read_by_record
 from .files import text_of
 
 if TYPE_CHECKING:
@@ -84,6 +85,7 @@ def dialling_context(ca: str | os.PathLike[str] | None = None) -> ssl.SSLContext
     else:
         with readable_pem(ca) as path:
             context = ssl.create_default_context(cafile=path)
+    read_by_record(context)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
