@@ -92,6 +92,9 @@ class UntrustedBuffers:
         self._waiting: deque[Callable[[], None]] = deque()
         self._is_polling = False
 
+    def __contains__(self, holder: BufferHolder) -> bool:
+        return holder in self._held
+
     def hold(
         self,
         holder: BufferHolder,

@@ -47,6 +47,26 @@ class _Named(Struct):
     op: str
 
 
+class _LoneFrame(Struct, array_like=True):
+    floor: int
+    requests: tuple[_Positional]
+    sent_ms: int = 0
+
+
+_decode_lone_binary: Final = msgspec.msgpack.Decoder(_LoneFrame).decode
+_decode_lone_text: Final = msgspec.json.Decoder(_LoneFrame).decode
+_decode_lone_named: Final = msgspec.json.Decoder(_Named | tuple[_Named]).decode
+
+
+def lone_operation(payload: bytes | bytearray, *, is_binary: bool, is_named: bool) -> str:
+    """Return the operation of a message with one request; others raise one of `DECODE_ERRORS`."""
+    if is_named:
+        found: _Named | tuple[_Named] = _decode_lone_named(payload)
+        return found.op if isinstance(found, _Named) else found[0].op
+    frame = _decode_lone_binary(payload) if is_binary else _decode_lone_text(payload)
+    return frame.requests[0].body.op
+
+
 class Outline:
     """The encoded requests of one message. Malformed data raises one of `DECODE_ERRORS`.
 

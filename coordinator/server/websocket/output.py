@@ -39,8 +39,8 @@ class Output:
     """
 
     __slots__ = (
-        "_buffers", "_connection", "_deferred", "_is_stopped", "_items", "_parts", "_queued_bytes",
-        "_stalled_bytes", "_stalled_s", "account", "members_version", "was_idle",
+        "_auth_revision", "_buffers", "_connection", "_deferred", "_is_stopped", "_items", "_parts",
+        "_queued_bytes", "_stalled_bytes", "_stalled_s", "account", "members_version", "was_idle",
     )  # fmt: skip
 
     def __init__(self, connection: WebSocketConnection, buffers: UntrustedBuffers) -> None:
@@ -49,6 +49,7 @@ class Output:
         self.members_version = 0
         self._connection = connection
         self._buffers = buffers
+        self._auth_revision = -1
         self._items: list[bytes] = []
         self._queued_bytes = 0
         self._parts = Parts()
@@ -108,10 +109,18 @@ class Output:
         if self._items or (members != self.members_version and connection.is_greeted):
             self.members_version = members
             self._write_queue()
-        if connection.is_charged:
+        if connection.is_charged and self._needs_recount():
+            self._auth_revision = connection.node.machine.auth.revision
             connection.charge_buffers()
         if self._deferred or connection.backlog.count or connection.screening is not None:
             self.resume()
+
+    def _needs_recount(self) -> bool:
+        """Return whether anything is or was buffered, or the caller may have become trusted."""
+        connection = self._connection
+        if not self.account or self._auth_revision != connection.node.machine.auth.revision:
+            return True
+        return connection in self._buffers or self.unread_bytes > 0
 
     def _write_queue(self) -> None:
         """Write the items as one message or, in the named subprotocol, as one message each."""

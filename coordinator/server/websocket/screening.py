@@ -19,7 +19,7 @@ from coordinator.api.limits.untrusted import (
     untrusted_account,
 )
 from coordinator.api.retries import retry_error
-from coordinator.server.websocket.outline import Outline
+from coordinator.server.websocket.outline import Outline, lone_operation
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest
 from coordinator_sdk.protocol.codec import DECODE_ERRORS
 
@@ -63,8 +63,7 @@ def is_lone_ping(connection: WebSocketConnection, payload: bytes | bytearray) ->
         return False
     is_binary, is_named = connection.codec.binary, connection.named is not None
     try:
-        outline = Outline(payload, is_binary=is_binary, is_named=is_named)
-        return len(outline.requests) == 1 and outline.head()[1] == "ping"
+        return lone_operation(payload, is_binary=is_binary, is_named=is_named) == "ping"
     except DECODE_ERRORS:
         return False
 
