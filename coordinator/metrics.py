@@ -6,6 +6,7 @@ function that reads the value during a scrape, so it costs nothing between scrap
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import time
@@ -210,6 +211,10 @@ def open_files_max() -> float:
 
 def open_files() -> int:
     """Count the open files of this process; 0 if the system does not list them."""
+    with contextlib.suppress(OSError):
+        # Since Linux 6.2, this folder's size is the count, which saves listing every socket.
+        if count := os.stat("/proc/self/fd").st_size:
+            return count
     for folder in ("/proc/self/fd", "/dev/fd"):
         try:
             return len(os.listdir(folder))

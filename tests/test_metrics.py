@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from coordinator.metrics import DISK_BOUNDS, Histogram, Metrics
+import gc
+import os
+from unittest import mock
+
+from coordinator.metrics import DISK_BOUNDS, Histogram, Metrics, open_files
 from coordinator.net.peers.traffic import LinkState, Traffic, register
 
 
@@ -58,3 +62,18 @@ def test_links_have_metrics() -> None:
             'coordinator_peer_received_frames_total{From="b"} 0',
         )
     )
+
+
+def test_open_files_are_listed_only_if_the_kernel_has_no_count():
+    has_count = os.path.isdir("/proc/self/fd") and os.stat("/proc/self/fd").st_size > 0
+    gc.collect()
+    with mock.patch("os.listdir", wraps=os.listdir) as listdir:
+        before = open_files()
+        with open(os.devnull), open(os.devnull):
+            assert open_files() == before + 2
+    assert listdir.called != has_count
+
+
+def test_open_files_are_counted_on_an_older_kernel():
+    with mock.patch("os.stat", return_value=mock.Mock(st_size=0)):
+        assert open_files() == len(os.listdir("/dev/fd"))
