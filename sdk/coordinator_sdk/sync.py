@@ -702,7 +702,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
 class Locks(SyncWrapper[_locks.Locks], covers=_locks.Locks):
     """See `coordinator_sdk.locks.Locks`."""
 
-    lock = creating(_locks.Locks.lock, Lock)
+    lock = creating(_locks.Locks.lock, Lock, needs_loop=False)
     all = creating(_locks.Locks.all, LockSet)
     semaphore = creating(_locks.Locks.semaphore, Semaphore)
 

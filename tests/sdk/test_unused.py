@@ -106,6 +106,7 @@ def test_an_object_whose_creation_was_interrupted_does_not_warn(what: str) -> No
     client = sync.Client()
     with (
         mock.patch.object(vars(client)["_portal"], "run_now", run_interrupted),
+        mock.patch.object(vars(client)["_portal"], "run_here", run_interrupted),
         warnings.catch_warnings(record=True) as caught,
     ):
         warnings.simplefilter("always")

@@ -254,6 +254,13 @@ class Portal:
         sigterm.update()
         return cast("T", result)
 
+    def run_here(self, work: Callable[[], T]) -> T:
+        """Like `run_now`, for a thread-safe function, which saves a round trip to the loop."""
+        if self.is_closed:
+            raise closed_error()
+        sigterm.update()
+        return work()
+
     # ------------------------------------------------------------- closing
 
     def close(self, grace: float | None = None) -> None:

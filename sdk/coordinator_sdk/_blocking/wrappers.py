@@ -221,15 +221,19 @@ def _without_warning(create: Callable[[], T]) -> T:
 
 
 def creating(
-    method: Callable[Concatenate[Any, P], Any], wrapper: type[WrapperT]
+    method: Callable[Concatenate[Any, P], Any], wrapper: type[WrapperT], *, needs_loop: bool = True
 ) -> Callable[Concatenate[Any, P], WrapperT]:
-    """Wrap an ordinary method, and wrap the object that it returns in ``wrapper``."""
+    """Wrap an ordinary method, and wrap the object that it returns in ``wrapper``.
+
+    Without ``needs_loop``, it runs in the calling thread, so it must not change the client.
+    """
 
     @_mirrors(method, wrapper)
     def call(self: SyncWrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> WrapperT:
         def make() -> Any:
             create = bind_call(method, self, args, kwargs)
-            return self._portal.run_now(partial(_without_warning, create))
+            run = self._portal.run_now if needs_loop else self._portal.run_here
+            return run(partial(_without_warning, create))
 
         inner = make()
         if isinstance(inner, WarnsIfUnused):

@@ -9,7 +9,7 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any
-from unittest.mock import create_autospec
+from unittest.mock import create_autospec, patch
 
 import pytest
 
@@ -333,3 +333,18 @@ def test_sync_and_async_objects_have_the_same_members(name: str) -> None:
         if not attribute.startswith("_") and (callable(member) or isinstance(member, property))
     }
     assert seen - hidden <= set(dir(getattr(sync, name)))
+
+
+def test_creating_a_lock_needs_no_round_trip_to_the_loop(client):
+    with patch.object(client._portal.background(), "run") as run:
+        lock = client.locks.lock("a")
+    run.assert_not_called()
+    with lock:
+        assert lock.held
+
+
+def test_a_closed_client_creates_no_lock(client):
+    create = client.locks.lock
+    client.close()
+    with pytest.raises(ClientClosed):
+        create("a")
