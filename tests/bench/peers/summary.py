@@ -21,12 +21,12 @@ FAILURES = {
     "failover_follower": "a frozen follower",
 }
 OTHERS = {
-    "failover_new_client": "failover without a standby connection",
+    "failover_new_client": "failover without a standby",
     "discovery_c50": "HTTP discovery",
     "grpc_put_1x1": "sequential gRPC puts",
     "grpc_put_10x10": "concurrent gRPC puts",
     "grpc_get_10x10": "concurrent gRPC gets",
-    "lock_uncontended_redis": "locks with one caller",
+    "lock_uncontended_redis": "a single caller's locks",
     "locks_c64_redis": "locks with many callers",
     "pubsub_redis": "pipelined publishing",
 }
@@ -58,6 +58,8 @@ def _calls(rows: Collection[str], role: str) -> list[str]:
 
 def _recovery(rows: Collection[str]) -> list[str]:
     failures = [words for name, words in FAILURES.items() if name in rows]
+    if {"failover_frozen", "failover_follower"}.issubset(rows):
+        failures[-2:] = ["a frozen member"]
     return [f"recovery from {' or '.join(failures)}"] if failures else []
 
 
@@ -97,7 +99,5 @@ def summary(verdicts: Mapping[str, Verdict], against_nats: Mapping[str, Verdict]
     lead = f"beats etcd in {_series(wins)}" if wins else "is no faster than etcd in this table"
     if not losses:
         return f"Coordinator {lead}."
-    clauses = [f"{system} in {_series(subjects)}" for system, subjects in losses.items()]
-    comma = ";" if any("," in clause for clause in clauses) else ","
-    behind = listed(clauses, f"{comma} and ", f"{comma} ")
+    behind = _series([f"{system} ({', '.join(subjects)})" for system, subjects in losses.items()])
     return f"Coordinator {lead}, {'but' if wins else 'and'} trails {behind}."
