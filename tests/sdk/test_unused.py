@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import warnings
 from collections.abc import Callable
 from unittest import mock
@@ -113,3 +114,21 @@ def test_an_object_whose_creation_was_interrupted_does_not_warn(what: str) -> No
         with pytest.raises(TimeoutError):
             exec(MADE[what], {"client": client})
     assert caught == []
+
+
+def test_a_synchronous_lock_cannot_warn_while_it_is_being_created():
+    """It is created in the calling thread, where a signal can drop it after any step."""
+    sites = []
+
+    def note_site(frame, event, result):
+        if event == "return" and frame.f_code.co_name == "lock":
+            sites.append(result._creation_site)
+
+    locks = sync.Client().locks
+    profiler = sys.getprofile()
+    sys.setprofile(note_site)
+    try:
+        _kept = locks.lock("a")
+    finally:
+        sys.setprofile(profiler)
+    assert sites == [None]

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from types import CodeType, FrameType
 
 UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
+_SYNC_WRAPPERS = "coordinator_sdk._blocking.wrappers"
 
 
 class ExplainsAttributes:
@@ -112,6 +113,8 @@ def warn_if_unused(instance: UnusedT) -> UnusedT:
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and _is_in_api(str(frame.f_globals.get("__name__"))):
         frame = frame.f_back
+    if frame is not None and frame.f_globals.get("__name__") == _SYNC_WRAPPERS:
+        return instance  # The wrapper records its caller, unless a signal interrupts it first.
     return set_creation_site(instance, frame, is_sync=False)
 
 
