@@ -41,10 +41,10 @@ HEADLINE = [
 UNCONFIRMED = "A second run has not yet confirmed all comparisons with other systems."
 
 
-def listed(items: Iterable[str], last: str = " and ", separator: str = ", ") -> str:
+def listed(items: Iterable[str], last: str = " and ") -> str:
     """Join the distinct items as a sentence lists them."""
     *others, final = dict.fromkeys(items)
-    return f"{separator.join(others)}{last}{final}" if others else final
+    return f"{', '.join(others)}{last}{final}" if others else final
 
 
 def _series(subjects: list[str]) -> str:
