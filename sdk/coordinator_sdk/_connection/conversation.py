@@ -50,6 +50,7 @@ from .calls import (
     decode_nothing,
 )
 from .failures import FORGOTTEN, refusal_error, timeout_error, unknown_if_in_doubt
+from .heartbeat import QUIET_SECONDS_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -720,11 +721,10 @@ class Conversation:
         has been silent since ``heard_at`` may be frozen, and must not use up a stream's timeout.
         """
         is_stuck = False
-        has_time = (self._policy.deadline or NEVER) > STUCK_OPENING_SECONDS
         for call in self._calls.values():
             limit = STUCK_SECONDS * 2 ** min(call.moves, STUCK_DOUBLINGS_MAX)
             is_opening = call.stream is not None and call.mode != CHANGE
-            if detects_stalls and is_opening and (has_time or heard_at > call.sent_at):
+            if detects_stalls and is_opening and (heard_at > call.sent_at or self._has_time(call)):
                 limit = max(limit, STUCK_OPENING_SECONDS)
             waited = now - max(call.sent_at, self._unhindered_since)
             if call.mode == NO_RETRY or waited < limit:
@@ -733,6 +733,13 @@ class Conversation:
                 call.moves += 1
                 is_stuck = True
         return is_stuck
+
+    def _has_time(self, call: PendingCall) -> bool:
+        """Whether the heartbeat would leave a frozen member before a call times out.
+
+        A stream that reopens has no timeout, so a short timeout costs a stream at most one move.
+        """
+        return self._timeout_at(call) > call.sent_at + 2 * QUIET_SECONDS_MAX
 
     def next_at(self) -> float | None:
         """Return when the next retry is due; None if there is none."""

@@ -681,6 +681,20 @@ def test_a_stream_with_a_short_timeout_waits_only_for_a_member_that_responds() -
     assert wire.session.stuck(wire.now + 5, detects_stalls=True, heard_at=wire.now)
 
 
+@pytest.mark.parametrize(("timeout", "has_moved"), [(5, True), (8, True), (15, False)])
+def test_a_stream_that_has_time_keeps_its_place_before_the_first_ping(timeout, has_moved):
+    """A busy member sends nothing until it is pinged, so moving on every silence never ends."""
+    wire = Wire(RetryPolicy(deadline=timeout))
+    wire.connect()
+    wire.session.open(EventStream(kv.Watch(b"a"), 10))
+    wire.session.take(wire.now)
+    if has_moved:
+        wire.disconnect()
+        wire.connect()
+        assert wire.session.take(wire.now)
+    assert not wire.session.stuck(wire.now + 4.5, detects_stalls=True, heard_at=wire.now)
+
+
 def test_a_member_that_works_off_a_backlog_of_streams_is_not_stuck(wire: Wire) -> None:
     """It is stuck only once its late answers stop."""
     for key in (b"a", b"b", b"c"):
