@@ -52,6 +52,16 @@ def test_a_subclass_of_the_policy_keeps_its_attributes() -> None:
     assert (type(policy), policy.deadline, vars(policy)) == (Labeled, 2, {"label": "mine"})
 
 
+def test_a_subclass_of_the_policy_keeps_its_slots():
+    class Labeled(RetryPolicy):
+        __slots__ = ("label",)
+
+    given = Labeled()
+    object.__setattr__(given, "label", "mine")
+    policy = Client(timeout=2, retry=given)._link.policy
+    assert (policy.deadline, policy.label) == (2, "mine")
+
+
 async def test_a_session_overrides_the_ttl_with_a_warning(
     client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import copy
 from dataclasses import dataclass, fields
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from ..protocol.urls import mask_url
@@ -243,9 +243,10 @@ class RetryPolicy:
         if self.deadline is not _OMITTED_DEADLINE or timeout == self.deadline:
             return self
         policy = copy.copy(self)  # A subclass may have its own constructor and attributes.
-        if hasattr(self, "__dict__"):
-            vars(policy).update(vars(self))
-        object.__setattr__(policy, "deadline", timeout)
+        state: Any = object.__getstate__(self)  # The dataclass's own state has only its fields.
+        attributes, slots = state
+        for name, value in {**(attributes or {}), **slots, "deadline": timeout}.items():
+            object.__setattr__(policy, name, value)
         return policy
 
     def pause(
