@@ -113,6 +113,7 @@ class Subscription(Reader[TopicMessage]):
         stream.list_topics = link.call
         stream.cluster_id = lambda: link.conversation.cluster
         self._has_warned_of_size = False
+        self._positions_checked = 0
 
     @property
     def checkpoint(self) -> dict[str, Any]:
@@ -131,20 +132,23 @@ class Subscription(Reader[TopicMessage]):
         stream = self._messages
         unread_gap = None if self._has_raised else stream.fatal_gap
         positions = stream.point.to_save(stream.items, unread_gap)
+        if len(positions) > self._positions_checked and not self._has_warned_of_size:
+            self._warn_if_too_large(positions)
+        return positions
+
+    def _warn_if_too_large(self, positions: dict[str, int]) -> None:
         hello = self._link.hello
-        if (
-            hello is not None
-            and not self._has_warned_of_size
-            and _resume_point.may_be_refused(positions, hello.max_request_bytes)
-        ):
+        if hello is None:
+            return
+        self._positions_checked = len(positions)
+        if _resume_point.may_be_refused(positions, hello.max_request_bytes):
             self._has_warned_of_size = True
             logging.getLogger("coordinator_sdk").warning(
                 "pattern %r: `positions` has %d entries, and may be too large to resume from; "
                 "save `checkpoint` instead",
-                stream.body.pattern,
+                self._messages.body.pattern,
                 len(positions),
             )
-        return positions
 
 
 def _rule_limit(value: int | UnsetType | None, default: int) -> int | None:
