@@ -274,6 +274,17 @@ async def test_an_unusable_checkpoint_is_refused(client: Client) -> None:
         assert raised.value.details["field"] == "checkpoint"
 
 
+async def test_unchanged_positions_are_measured_once(client, monkeypatch):
+    measured = []
+    monkeypatch.setattr(
+        "coordinator_sdk.topics._resume_point.may_be_refused", lambda *given: measured.append(given)
+    )
+    messages = client.topics.subscribe("a", after={"a": 1})
+    await messages.close()
+    assert [messages.positions for _ in range(3)] == [{"a": 1}] * 3
+    assert len(measured) == 1
+
+
 async def test_risky_positions_are_logged_once(
     client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
