@@ -30,6 +30,8 @@ class SlicedTransport(asyncio.Protocol):
         self._protocol = protocol
         self._slices: deque[bytes] = deque()
         self._queued_bytes = 0
+        self._exempt_bytes = 0
+        """What is left of the message at the head of the queue; see `write_message`."""
         self._high_bytes = HIGH_BYTES
         self._is_blocked = False
         self._is_protocol_paused = False
@@ -75,18 +77,20 @@ class SlicedTransport(asyncio.Protocol):
     def resume_writing(self) -> None:
         """Send queued output, and then resume the protocol or finish closing."""
         self._is_blocked = False
+        awaits_resume = self._is_protocol_paused or self._exempt_bytes > 0
         while self._slices and not self._is_blocked:
             self._send_slice()
         if self._close_timer is not None:
             if not (self._slices or self._tls.is_closing()):
                 self._tls.close()
-        elif self._is_protocol_paused and self._queued_bytes <= self._high_bytes // 4:
+        elif awaits_resume and self._queued_bytes <= self._high_bytes // 4:
             self._is_protocol_paused = False
             self._protocol.resume_writing()
 
     def _send_slice(self) -> None:
         piece = self._slices.popleft()
         self._queued_bytes -= len(piece)
+        self._exempt_bytes = max(0, self._exempt_bytes - len(piece))
         if not self._tls.is_closing():
             self._tls.write(piece)
 
@@ -101,6 +105,25 @@ class SlicedTransport(asyncio.Protocol):
 
     def writelines(self, parts: Iterable[Data]) -> None:
         """Send several pieces of data."""
+        self._send_or_queue(parts)
+        backlog = self._queued_bytes - self._exempt_bytes
+        if backlog > self._high_bytes and not self._is_protocol_paused:
+            self._is_protocol_paused = True
+            self._protocol.pause_writing()
+
+    def write_message(self, parts: Iterable[Data]) -> None:
+        """Like `writelines`, but a message with no other queued before it causes no pause.
+
+        One large message does not show that a client is slow, and a paused connection loses its
+        signals. The protocol's ``resume_writing`` still reports when the queue has drained.
+        """
+        if self._slices:
+            self.writelines(parts)
+        else:
+            self._send_or_queue(parts)
+            self._exempt_bytes = self._queued_bytes
+
+    def _send_or_queue(self, parts: Iterable[Data]) -> None:
         for part in parts:
             for start in range(0, len(part), SLICE_BYTES):
                 if self.is_closing():
@@ -111,9 +134,6 @@ class SlicedTransport(asyncio.Protocol):
                     self._queued_bytes += len(piece)
                 else:
                     self._tls.write(piece)
-        if self._queued_bytes > self._high_bytes and not self._is_protocol_paused:
-            self._is_protocol_paused = True
-            self._protocol.pause_writing()
 
     def get_write_buffer_size(self) -> int:
         """Return the size of the output that waits here or in the TLS transport."""

@@ -338,7 +338,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             if stalled_s >= limits.silence_s:
                 self.transport.abort()
             return
-        if not self._is_paused:
+        if not (self._is_paused or self.output.is_being_read):
             self._silence_s += limits.ping_s
             if self._silence_s >= limits.silence_s:
                 self._fail_core(CloseCode.POLICY_VIOLATION, "the client was silent for too long")

@@ -7,11 +7,13 @@ untrusted caller, it also waits for room in the `UntrustedBuffers`.
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.limits.large_changes import SMALL_BYTES
 from coordinator.net.delivery import lag_of
+from coordinator.net.tls.sliced import SlicedTransport
 from coordinator.server.websocket.handshake import frame_head, header_of
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
 from coordinator.server.websocket.slow_links import TEXT_PARTS, text_parts
@@ -55,7 +57,7 @@ class Output:
         self._parts = Parts()
         self._deferred: deque[Callable[[], None]] = deque()
         self._is_stopped = False
-        self._stalled_bytes = 0
+        self._stalled_bytes = sys.maxsize
         self._stalled_s = 0.0
 
     # ------------------------------------------------------------- sending
@@ -144,6 +146,8 @@ class Output:
         self.was_idle = False
         if size <= SMALL_BYTES:
             transport.write(head + body)
+        elif isinstance(transport, SlicedTransport):
+            transport.write_message((head, body))
         else:
             transport.writelines((head, body))
         if connection.is_full:
@@ -212,13 +216,19 @@ class Output:
 
     def stalled_seconds(self, interval_s: float) -> float:
         """Return for how long a slow client has read nothing; call it after every interval."""
-        if not self._connection.is_full:
+        if not (self._connection.is_full or self._connection.transport.get_write_buffer_size()):
             self._stalled_s = 0.0
+            self._stalled_bytes = sys.maxsize
             return 0.0
         lag = lag_of(self._connection.transport)
         self._stalled_s = self._stalled_s + interval_s if lag >= self._stalled_bytes else 0.0
         self._stalled_bytes = lag
         return self._stalled_s
+
+    @property
+    def is_being_read(self) -> bool:
+        """Whether the client was reading a backlog in the last interval; a ping waits behind it."""
+        return not self._stalled_s and self._connection.transport.get_write_buffer_size() > 0
 
     # ------------------------------------------------------------- ending
 

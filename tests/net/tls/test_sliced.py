@@ -69,6 +69,20 @@ def test_one_large_write_is_counted_and_pauses_the_protocol(tmp_path, run):
     run(scene())
 
 
+@pytest.mark.parametrize(("behind", "events"), [(100, []), (2 * HIGH_BYTES, ["paused"])])
+def test_only_the_output_behind_a_large_message_pauses_the_protocol(tmp_path, run, behind, events):
+    async def scene():
+        async with connected(tmp_path) as (sender, reader):
+            sender.transport.write_message([DATA])
+            sender.transport.write_message([DATA[:behind]])
+            assert sender.transport.get_write_buffer_size() > len(DATA) * 3 // 4
+            assert sender.events == events
+            assert await reader.readexactly(len(DATA) + behind) == DATA + DATA[:behind]
+            assert sender.events[-1] == "resumed"
+
+    run(scene())
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_all_bytes_arrive_in_order_before_the_close(tmp_path, run, seed):
     draw = random.Random(seed)
