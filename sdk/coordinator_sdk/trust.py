@@ -6,15 +6,16 @@ import contextlib
 import os
 import ssl
 import tempfile
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from ._tls_records import read_by_record
 from .files import text_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 BEGIN = "-----BEGIN "
+_RECORD_BYTES = 16_384
+"""The largest plain text of a TLS record (RFC 8446, section 5.1)."""
 
 
 def pem_of(data: bytes) -> bytes:
@@ -70,6 +71,23 @@ def readable_pem(path: str | os.PathLike[str]) -> Iterator[str]:
         yield copy_path
 
 
+class _RecordReader(ssl.SSLObject):
+    """Allocates only as much memory for a read as it can return.
+
+    asyncio and uvloop ask for 256 KiB at a time, but OpenSSL returns at most one record. glibc
+    would map, shrink and unmap so large a block for every message.
+    """
+
+    def read(self, len: int = 1024, buffer: Any = None) -> bytes:
+        return super().read(min(len, _RECORD_BYTES), buffer)
+
+
+def _read_by_record(context: ssl.SSLContext) -> None:
+    """Limit the reads of a context that this project has built, and never of an application's."""
+    if context.sslobject_class is ssl.SSLObject:  # An application may have changed the default.
+        context.sslobject_class = _RecordReader
+
+
 def dialling_context(ca: str | os.PathLike[str] | None = None) -> ssl.SSLContext:
     """Build a context that trusts the certificates in a file, or the system's trust store.
 
@@ -85,7 +103,7 @@ def dialling_context(ca: str | os.PathLike[str] | None = None) -> ssl.SSLContext
     else:
         with readable_pem(ca) as path:
             context = ssl.create_default_context(cafile=path)
-    read_by_record(context)
+    _read_by_record(context)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context

@@ -8,8 +8,7 @@ import sysconfig
 from typing import TYPE_CHECKING, Final
 
 from coordinator.config.suites import openssl_ciphers
-from coordinator_sdk._tls_records import read_by_record
-from coordinator_sdk.trust import readable_pem
+from coordinator_sdk.trust import _read_by_record, readable_pem
 
 if TYPE_CHECKING:
     from coordinator.net.tls.ports import TlsPort
@@ -57,7 +56,7 @@ def client_context(port: TlsPort) -> ssl.SSLContext:
 
 
 def _set_up(context: ssl.SSLContext, port: TlsPort) -> None:
-    read_by_record(context)
+    _read_by_record(context)
     _restrict_versions(context, port)
     if ciphers := openssl_ciphers(port.suites):
         _restrict_ciphers(context, ciphers.split(":"))

@@ -8,9 +8,9 @@ import pytest
 
 from coordinator.net.tls.contexts import client_context, server_context
 from coordinator_sdk import TLS, Client
-from coordinator_sdk._tls_records import RECORD_BYTES
 from tests.net.tls.authority import Authority, agree
 
+RECORD_BYTES = 16 * 1024
 LOOP_READ_BYTES = 256 * 1024
 
 
