@@ -150,6 +150,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
   /** The id of the cluster; empty until this run has opened. */
   #cluster = "";
   #hasWarnedOfSize = false;
+  #positionsChecked = 0;
 
   constructor(connection: Connection, namespace: string, pattern: string, options: SubscribeOptions) {
     const { start = "latest", checkpoint, headers, onGap } = options;
@@ -270,13 +271,18 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
       const progress = Math.max(this.#savedProgress, this.#seenRevision);
       saved.set(this.#progressKey, Math.min(progress, (this.#unread[0]?.revision ?? Infinity) - 1));
     }
+    if (saved.size > this.#positionsChecked && !this.#hasWarnedOfSize) this.#warnIfTooLarge(saved);
+    return Object.fromEntries(saved);
+  }
+
+  #warnIfTooLarge(saved: Map<string, number>): void {
+    this.#positionsChecked = saved.size;
     const bytes = positionSize([...saved.keys()].join("")) + saved.size * POSITION_BYTES;
     const bytesMax = Math.min(VISITOR_POSITIONS_BYTES_MAX, this.#connection.hello?.max_request_bytes ?? Infinity);
-    if (!this.#hasWarnedOfSize && (saved.size > VISITOR_POSITIONS_MAX || bytes > bytesMax)) {
+    if (saved.size > VISITOR_POSITIONS_MAX || bytes > bytesMax) {
       this.#hasWarnedOfSize = true;
       warn(`"${this.#fixed.pattern}": the positions may be too large to resume from; save the checkpoint instead`);
     }
-    return Object.fromEntries(saved);
   }
 
   recover({ code, details: { topic, first_sequence: firstSequence } }: CoordinatorError): boolean {
