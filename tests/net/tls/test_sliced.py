@@ -79,6 +79,8 @@ def test_only_the_output_behind_a_large_message_pauses_the_protocol(tmp_path, ru
             assert sender.events == events
             assert await reader.readexactly(len(DATA) + behind) == DATA + DATA[:behind]
             assert sender.events[-1] == "resumed"
+            sender.transport.write(DATA[: len(DATA) * 3 // 4])
+            assert sender.events[-1] == "paused"
 
     run(scene())
 
