@@ -72,7 +72,9 @@ async def test_a_client_still_reads_without_a_leader(
                         assert set(refused.value.details["members"]) == set(urls)
                         with pytest.raises(NoLeader):
                             await one.kv.get("a")
-                    logged = [record.getMessage() for record in caplog.records]
+                    logged = [
+                        one.message for one in caplog.records if one.name == "coordinator_sdk"
+                    ]
                     assert len([line for line in logged if line.startswith("no leader")]) == 2
                     cluster.switchboard.heal_all()
                     await until(lambda: client.leaderless is None and new.leaderless is None)
