@@ -16,7 +16,7 @@ from tests.bench.peers.history import History
 from tests.bench.peers.plan import COMPARED, LIMIT, PUBLISHED, TABLES, TITLES
 from tests.bench.peers.results import Goals, missed, read_goals
 from tests.bench.peers.servers import OURS
-from tests.bench.peers.summary import HEADLINE, summary
+from tests.bench.peers.summary import CLEAR_SPEED, HEADLINE, summary
 from tests.bench.report import ROOT, number, replaced
 from tests.bench.verdicts import RULE, Verdict
 
@@ -94,7 +94,14 @@ def headline(history: History) -> str:
     """The README's sentence and table."""
     verdicts = {name: history.verdict(name, COMPARED[name].against[0]) for name in PUBLISHED}
     against_nats = subscriber_verdicts(PAGE.read_text(encoding="utf-8"))
-    return f"{summary(verdicts, against_nats)}\n\n{comparison(history, HEADLINE, brief=True)}"
+    close = {
+        name
+        for name in TABLES["zones"]
+        for run in history.of(name, "etcd").values()
+        if run.speedup(name, "etcd") < CLEAR_SPEED
+    }
+    sentence = summary(verdicts, against_nats, close)
+    return f"{sentence}\n\n{comparison(history, HEADLINE, brief=True)}"
 
 
 def goal_text(history: History, goals: Goals, name: str, contestant: str) -> str:

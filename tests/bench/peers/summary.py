@@ -38,6 +38,8 @@ HEADLINE = [
     "failover_frozen",
 ]
 """The rows of the README."""
+CLEAR_SPEED = 1.25
+"""The README shows only followers, so it qualifies a win that is smaller at the leader."""
 UNCONFIRMED = "A second run has not yet confirmed all comparisons with other systems."
 
 
@@ -63,11 +65,15 @@ def _recovery(rows: Collection[str]) -> list[str]:
     return [f"recovery from {' or '.join(failures)}"] if failures else []
 
 
-def _wins(won: set[str]) -> list[str]:
-    calls = [
-        call if call in _calls(won, "leader") else f"{call} (with no gain at the leader)"
-        for call in _calls(won, "follower")
-    ]
+def _wins(won: set[str], close: Collection[str]) -> list[str]:
+    calls = []
+    for call in _calls(won, "follower"):
+        if call not in _calls(won, "leader"):
+            calls.append(f"{call} (with no gain at the leader)")
+        elif call in _calls(close, "leader"):
+            calls.append(f"{call} (with little gain at the leader)")
+        else:
+            calls.append(call)
     return calls + _recovery(won.intersection(HEADLINE))
 
 
@@ -87,11 +93,18 @@ def _losses(lost: set[str]) -> dict[str, list[str]]:
     return {system: subjects for system, subjects in losses.items() if subjects}
 
 
-def summary(verdicts: Mapping[str, Verdict], against_nats: Mapping[str, Verdict]) -> str:
-    """Summarize the verdicts of the published rows, and those of the subscribers' table."""
+def summary(
+    verdicts: Mapping[str, Verdict],
+    against_nats: Mapping[str, Verdict],
+    close: Collection[str] = (),
+) -> str:
+    """Summarize the verdicts of the published rows, and those of the subscribers' table.
+
+    ``close`` names the rows in which some run had a speed below `CLEAR_SPEED`.
+    """
     if Verdict.UNCONFIRMED in (*verdicts.values(), *against_nats.values()):
         return UNCONFIRMED
-    wins = _wins({name for name, one in verdicts.items() if one is Verdict.WIN})
+    wins = _wins({name for name, one in verdicts.items() if one is Verdict.WIN}, close)
     losses = _losses({name for name, one in verdicts.items() if one is Verdict.LOSS})
     labels = " ".join(label for label, one in against_nats.items() if one is Verdict.LOSS)
     if labels:

@@ -133,7 +133,9 @@ def test_the_summary_claims_only_confirmed_wins() -> None:
     assert summary.CALLS["discover"] not in summary.summary(TIES, {})
     assert summary.CALLS["discover"] in summary.summary(won, {})
     assert "leader" in summary.summary(won, {})
-    assert "leader" not in summary.summary(won | {"discover_2ms_leader": Verdict.WIN}, {})
+    everywhere = won | {"discover_2ms_leader": Verdict.WIN}
+    assert "leader" not in summary.summary(everywhere, {})
+    assert "leader" in summary.summary(everywhere, {}, close={"discover_2ms_leader"})
     assert summary.summary(won | {"pubsub_redis": Verdict.UNCONFIRMED}, {}) == summary.UNCONFIRMED
 
 
