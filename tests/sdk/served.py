@@ -21,7 +21,6 @@ if handover := os.environ.get("SERVED_HANDOVER"):  # On a busy machine, everythi
     _served_port.HANDOVER_SECONDS = float(handover)
     _served_port.HANDOVER_SHARE = float("inf")
     _served_port.PARK_SECONDS = _served_port.REGISTERING_SECONDS = 60.0
-    _served_port._EQUAL_HANDOVER_SECONDS = float(os.environ.get("SERVED_EQUAL_HANDOVER", "0"))
 
 
 async def index(request: Request) -> PlainTextResponse:

@@ -50,8 +50,6 @@ HANDOVER_SECONDS = 1.0
 """How long a stopping process waits for another process of its port to take over."""
 _PARK_AFTER_SECONDS = 0.25
 """The same if the instance can be parked; the next worker starts only after this one has ended."""
-_EQUAL_HANDOVER_SECONDS = 0.25
-"""The same if every worker has to wait for the whole time."""
 HANDOVER_SHARE = 1 / 3
 """The largest part of a drain's time that is spent on that wait."""
 PARK_SECONDS = 3.0
@@ -160,7 +158,7 @@ class ServedPort:
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + seconds
         handover = min(HANDOVER_SECONDS, seconds * HANDOVER_SHARE)
-        await _hand_over(registration, 0 if self._is_server_stopping() else handover)
+        await self._hand_over(registration, handover)
         while registration._is_owner and await self._expects_successor():
             if loop.time() >= ends_at:
                 return
@@ -169,6 +167,18 @@ class ServedPort:
             await self._drain_instance(registration, ends_at - loop.time())
         else:  # The new owner may be stopping too, and then drains the instance.
             await asyncio.sleep(ends_at - loop.time())
+
+    async def _hand_over(self, registration: SharedRegistration, seconds: float) -> None:
+        """Offer the registration, once, and wait at most ``seconds`` for another process."""
+        if registration._is_leaving:
+            return
+        registration._offer()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while registration._has_peers and registration._is_owner:
+                    if self._is_server_stopping():
+                        return
+                    await asyncio.sleep(POLL_SECONDS)
 
     async def _drain_instance(self, registration: SharedRegistration, seconds: float) -> None:
         try:
@@ -321,10 +331,7 @@ class ServedPort:
         await self._stop_registering(REGISTERING_SECONDS)
         registration = self.registration
         if registration and registration._has_peers and await self._may_be_served():
-            await self._hand_over_at_exit(registration)
-
-    async def _hand_over_at_exit(self, registration: SharedRegistration) -> None:
-        await _hand_over(registration, HANDOVER_SECONDS)
+            await self._hand_over(registration, HANDOVER_SECONDS)
 
     async def _may_be_served(self) -> bool:
         """Whether other processes may continue to serve the port."""
@@ -393,20 +400,12 @@ class ApplicationPort(ServedPort):
                     await self._park()
         await super()._pass_on(has_failed=has_failed)
 
-    async def _hand_over_at_exit(self, registration: SharedRegistration) -> None:
-        if not self._server.ends_with_first_worker:
-            await super()._hand_over_at_exit(registration)
-        elif not registration._is_leaving:
-            # If only the owner waited, it would be killed before it reached its shutdown code.
-            registration._offer()
-            await asyncio.sleep(_EQUAL_HANDOVER_SECONDS)
-
     async def _park(self) -> None:
         """Keep the instance listed until the next worker starts; callers wait at the port."""
         if self._task is not None:  # A busy worker can reach its limit before it has registered.
             await asyncio.wait([self._task])
         if self.registration is not None:
-            await _hand_over(self.registration, _PARK_AFTER_SECONDS)
+            await self._hand_over(self.registration, _PARK_AFTER_SECONDS)
             if self.registration._is_owner and await self._expects_successor():
                 await self.registration._park()
 
@@ -430,17 +429,6 @@ class ApplicationPort(ServedPort):
         if self._owns_port():
             return f"this process listens on {listed}: bind the server to 0.0.0.0, or set address="
         return f"this process listens on {listed}: pass the server's port as port="
-
-
-async def _hand_over(registration: SharedRegistration, seconds: float) -> None:
-    """Offer a registration, once, and wait at most ``seconds`` for another process to take it."""
-    if registration._is_leaving:
-        return
-    registration._offer()
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            while registration._has_peers and registration._is_owner:  # noqa: ASYNC110
-                await asyncio.sleep(POLL_SECONDS)
 
 
 def check_port(port: Any) -> None:

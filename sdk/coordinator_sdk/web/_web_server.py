@@ -1,7 +1,7 @@
 """Tell whether a worker stops alone, or together with its whole server.
 
-A lifespan ends in the same way in both cases, so this relies on what uvicorn and gunicorn do. With
-other servers, and in any doubt, the answer is that the whole server may be stopping.
+A lifespan ends in the same way in both cases, so this relies on what uvicorn, gunicorn and
+hypercorn do. With other servers, and in any doubt, the whole server may be stopping.
 """
 
 from __future__ import annotations
@@ -11,8 +11,12 @@ import os
 import signal
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from ._own_ports import listeners
+
+if TYPE_CHECKING:
+    from multiprocessing.synchronize import Event
 
 
 class WebServer:
@@ -20,8 +24,6 @@ class WebServer:
 
     Attributes:
         is_supervised: Whether a parent process has started this one, and so perhaps other workers.
-        ends_with_first_worker: Whether a server that stops kills its remaining workers as soon as
-            one has exited, as hypercorn does.
     """
 
     def __init__(self, port: int) -> None:
@@ -31,9 +33,7 @@ class WebServer:
         # While uvicorn serves, a method of its `Server` handles the signals that stop it.
         server = getattr(signal.getsignal(signal.SIGINT), "__self__", None)
         self._uvicorn = server if hasattr(server, "should_exit") else None
-        self.ends_with_first_worker = (
-            self._uvicorn is None and _is_multiprocessing_child() and "hypercorn" in sys.modules
-        )
+        self._hypercorn_shutdown = _hypercorn_shutdown_event()
         self._inherited = _serving_sockets(port) if _is_gunicorn() else set()
         # A master that SIGUSR2 has started shares the port with the previous master's workers.
         self._has_sole_master = self.parent_keeps_listening() and "GUNICORN_PID" not in os.environ
@@ -53,7 +53,9 @@ class WebServer:
         return bool(getattr(self._uvicorn, "_captured_signals", ()))
 
     def is_stopping(self) -> bool:
-        """Whether gunicorn's master is known to be stopping all workers."""
+        """Whether gunicorn's or hypercorn's master is known to be stopping all workers."""
+        if self._hypercorn_shutdown is not None:
+            return self._hypercorn_shutdown.is_set()
         return self._has_sole_master and not self.parent_keeps_listening()
 
     def recycles_worker(self) -> bool:
@@ -76,6 +78,20 @@ def _is_gunicorn() -> bool:
 def _is_multiprocessing_child() -> bool:
     multiprocessing = sys.modules.get("multiprocessing")
     return multiprocessing is not None and multiprocessing.parent_process() is not None
+
+
+def _hypercorn_shutdown_event() -> Event | None:
+    """Return the event that hypercorn's master sets to stop all workers, but not to recycle one.
+
+    A master that stops kills its remaining workers as soon as one has exited. A worker that was
+    waiting for a successor would then never reach the application's shutdown code.
+    """
+    if "hypercorn" not in sys.modules or not _is_multiprocessing_child():
+        return None
+    # No public API gives the application this event; docs/adr/README.md lists the alternatives.
+    arguments = getattr(sys.modules["multiprocessing"].current_process(), "_kwargs", {})
+    event: Event | None = arguments.get("shutdown_event")
+    return event if hasattr(event, "is_set") else None
 
 
 def _serving_sockets(port: int) -> set[str]:

@@ -295,27 +295,6 @@ async def test_a_worker_is_warned_only_of_changes_that_have_no_effect(
             assert reported() == ["weight", "status"]
 
 
-@pytest.mark.medium
-async def test_a_hypercorn_worker_on_standby_waits_with_the_owner(
-    server: CoordinatorProcess, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """If it exited first, hypercorn would kill the owner."""
-    monkeypatch.setattr(served_port, "_EQUAL_HANDOVER_SECONDS", 600.0)
-    monkeypatch.setattr(served_port, "HANDOVER_SECONDS", 0.0)
-    async with (
-        listening() as port,
-        Client(server.url) as second,
-        served_port.ApplicationPort(client, "equal", port) as standby,
-    ):
-        standby._server.ends_with_first_worker = True
-        await wait_for(lambda: standby.registration)
-        async with ServedPort(second, "equal", port):
-            await wait_for(lambda: state(standby) == "standby")
-            stopping = asyncio.create_task(standby._pass_on(has_failed=False))
-            await wait_for(lambda: standby.registration._is_leaving)
-            assert stopping.cancel()
-
-
 async def test_one_instance_id_on_two_ports_is_reported(
     server: CoordinatorProcess, client: Client
 ) -> None:

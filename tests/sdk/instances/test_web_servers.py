@@ -145,6 +145,17 @@ async def wait_for_new_workers(client: Client, old: dict[int, int]) -> dict[int,
         await asyncio.sleep(0.05)
 
 
+async def wait_for_two_registrations(capfd: pytest.CaptureFixture[str]) -> None:
+    """Wait until both workers have logged their registration, which settles who owns it."""
+    log: list[str] = []
+
+    def have_both_registered() -> bool:
+        log.append(capfd.readouterr().err)
+        return "".join(log).count(" is registered\n") == 2
+
+    await until(have_both_registered, interval=0.05)
+
+
 async def wait_for_owner(client: Client, *, unlike: frozenset[int] = frozenset()) -> Instance:
     """Return the instance once a serving worker owns it, through none of these sessions."""
     async with client.services.watch("served") as lists:
@@ -233,13 +244,8 @@ async def test_a_stopping_gunicorn_is_drained_at_once_and_for_good(
     start: Any, server: CoordinatorProcess, capfd: pytest.CaptureFixture[str]
 ) -> None:
     """The owner waits for no other worker, and one that sees its signal late does not take over."""
-    log: list[str] = []
     sessions: set[int] = set()
     has_left = asyncio.Event()
-
-    def have_both_registered() -> bool:
-        log.append(capfd.readouterr().err)
-        return "".join(log).count(" is registered\n") == 2
 
     async def watch() -> None:
         async for shown in client.services.watch("served", statuses=["*"]):
@@ -252,7 +258,7 @@ async def test_a_stopping_gunicorn_is_drained_at_once_and_for_good(
     async with Client(server.url) as client:
         process = start("gunicorn", free_port(), 2, handover="600")
         workers = await wait_for_new_workers(client, {})
-        await until(have_both_registered, interval=0.05)
+        await wait_for_two_registrations(capfd)
         owner = (await wait_for_owner(client)).session
         (late,) = (pid for session, pid in workers.items() if session != owner)
         watching = asyncio.create_task(watch())
@@ -339,7 +345,7 @@ async def test_workers_finish_their_shutdown_and_calls_go_where_they_are_served(
     """A server without workers gets calls only if it is alone, and will have workers again."""
     kind, event, company = row.split("-")
     (name, *flags), limit_flag = TWO_WORKERS[kind]
-    port, log = free_port(), []
+    port = free_port()
     other_ports = {free_port()} if company == "paired" else set()
     keeps_a_worker = event == "recycle" or (kind, event) == ("uvicorn", "reload")
     # Hypercorn's workers cannot tell a reload from a stop.
@@ -347,17 +353,12 @@ async def test_workers_finish_their_shutdown_and_calls_go_where_they_are_served(
     monkeypatch.setenv("SERVED_STAGES", str(tmp_path))
     if event == "recycle":
         flags += [limit_flag, "5"]
-        monkeypatch.setenv("SERVED_EQUAL_HANDOVER", "5")
-
-    def have_both_registered() -> bool:
-        log.append(capfd.readouterr().err)
-        return "".join(log).count(" is registered\n") == 2
 
     async with Client(server.url) as client, contextlib.AsyncExitStack() as checks:
         # An owner that waited for a successor under hypercorn would never finish its shutdown.
         handover = "600" if keeps_a_worker or kind == "hypercorn" else "0"
         process = start(name, port, 0.5, *flags, handover=handover)
-        await until(have_both_registered, interval=0.05)
+        await wait_for_two_registrations(capfd)
         ending = await wait_for_new_workers(client, {})
         owner = (await wait_for_owner(client)).session
         for other_port in other_ports:
@@ -389,3 +390,38 @@ async def test_workers_finish_their_shutdown_and_calls_go_where_they_are_served(
             await asyncio.to_thread(process.wait)
         else:
             await wait_for_calls_to({port, *other_ports})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", ["replaced", "stopped"])
+async def test_hypercorns_last_worker_waits_for_a_successor_until_the_server_stops(
+    outcome: str,
+    start: Any,
+    server: CoordinatorProcess,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    """Evenly loaded workers reach their limit together, before a replacement has started."""
+    port, hold = free_port(), tmp_path / "startup.hold"
+    monkeypatch.setenv("SERVED_STAGES", str(tmp_path))
+    async with Client(server.url) as client:
+        process = start("hypercorn", port, 0.5, "-w", "2", "--max-requests", "5", handover="600")
+        await wait_for_two_registrations(capfd)
+        workers = await wait_for_new_workers(client, {})
+        owner = workers[(await wait_for_owner(client)).session]
+        hold.touch()
+
+        async with always_listed(client) as seen:
+            await exhaust_worker(port, spared=owner)
+            await exhaust_worker(port, spared=process.pid)
+            await until(lambda: seen[-1].status_reason == _OFFERED, interval=0.05)
+            await until(lambda: len(list(tmp_path.glob("startup.[0-9]*"))) > 2, interval=0.05)
+            if outcome == "replaced":
+                hold.unlink()
+                await wait_for_owner(client, unlike=frozenset(workers))
+
+        if outcome == "stopped":
+            process.terminate()
+        await until((tmp_path / f"shutdown.{owner}").exists, interval=0.05)
+        assert bool(await client.services.discover("served")) == (outcome == "replaced")
