@@ -24,6 +24,12 @@ def test_a_seed_keeps_the_invariants(seed: int):
     assert violations_of(seed) == []
 
 
+@pytest.mark.medium
+def test_a_follower_that_misses_its_leaders_reboot_extends_no_deadline():
+    """In this seed, the leader is reelected before one follower has heard from it again."""
+    assert violations_of(29981474) == []
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(5, 105, 10))
 def test_further_seeds_keep_the_invariants(first: int):

@@ -237,6 +237,9 @@ class Peers:
                 f"which reads format {hello.reads_format}; the cluster has format "
                 f"{machine.format}: upgrade the member to release {__version__} or newer"
             )
+        history = self._incarnations.get(member)
+        if history is not None and hello.incarnation not in history.seen:
+            self.forwarding.record_restart(member)
         if self._was_replaced(hello):
             return (
                 f"{TWO_PROCESSES}: member {member:016x} is already running elsewhere, from a copy "
@@ -299,6 +302,7 @@ class Peers:
     def take(self, member: int, parts: PeerFrame) -> None:
         """Route a frame's parts; a `Placed` goes before the messages that may commit its entry."""
         self.outbox.record_idle(member, is_idle=bool(parts.idle))
+        self.forwarding.record_frame(member)
         for clock_ms in parts.clocks:
             self.forwarding.record_clock(member, clock_ms)
         for placed in parts.placed:

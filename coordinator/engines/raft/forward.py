@@ -73,6 +73,8 @@ class Forwarding:
         self._clocks: dict[int, tuple[int, int]] = {}
         """By member: a reading of its clock, and the local time at which it arrived."""
         self._received_clocks: dict[int, int] = {}
+        self._restarted: set[int] = set()
+        """Members that have sent no frame since they restarted."""
         replica.ask_again = self._retry
 
     @property
@@ -93,6 +95,19 @@ class Forwarding:
     def record_clock(self, member: int, clock_ms: int) -> None:
         """Record the reading of a member's clock that came with a frame."""
         self._received_clocks[member] = clock_ms
+
+    def record_restart(self, member: int) -> None:
+        """Forget a member's clock, which a reboot resets, and wait for its next frame.
+
+        This member may have missed both the restart and the reelection of its leader.
+        """
+        self._clocks.pop(member, None)
+        self._received_clocks.pop(member, None)
+        self._restarted.add(member)
+
+    def record_frame(self, member: int) -> None:
+        """Resume forwarding to a restarted member, even if its release sends no clock readings."""
+        self._restarted.discard(member)
 
     def _clock_of(self, member: int) -> tuple[int, int] | None:
         """Return a member's last clock reading, and a local time by which it had been taken."""
@@ -125,7 +140,7 @@ class Forwarding:
             waiting, self._waiting = self._waiting, []
             for proposal in waiting:
                 self._propose(proposal)
-        elif lead:
+        elif lead and lead not in self._restarted:
             self._send(lead)
 
     def _resend(self, lead: int) -> None:
