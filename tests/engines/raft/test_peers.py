@@ -239,6 +239,7 @@ def test_placements_are_handled_before_the_entries_are_applied():
     one.peers.received(2, encode_frame(frame))
     names = [(call[0], type(call[-1])) for call in one.book.calls]
     assert names == [
+        ("record_frame", int),
         ("placed", Placed),
         ("take", Forward),
         ("take", Renew),
@@ -346,6 +347,15 @@ def test_a_late_hello_does_not_replace_the_newer_process():
     one = One()
     for run in (2, 1, 2, 2, 3, 3):
         assert one.peers.admit(one.hello(incarnation=run)) == ""
+
+
+def test_forwarding_learns_of_a_restart_once_and_of_the_next_frame():
+    """A process that only reconnects keeps its clock, so commands need not wait for it."""
+    one = One()
+    for incarnation in (1, 1, 2, 2):
+        one.peers.admit(one.hello(incarnation=incarnation))
+    one.peers.take(2, PeerFrame())
+    assert one.book.calls == [("record_restart", 2), ("record_frame", 2)]
 
 
 def test_foreign_and_removed_members_are_refused():
