@@ -302,7 +302,8 @@ class Peers:
     def take(self, member: int, parts: PeerFrame) -> None:
         """Route a frame's parts; a `Placed` goes before the messages that may commit its entry."""
         self.outbox.record_idle(member, is_idle=bool(parts.idle))
-        self.forwarding.record_frame(member)
+        if parts.clocks or parts.messages:  # The first release sends messages without a clock.
+            self.forwarding.resume(member)
         for clock_ms in parts.clocks:
             self.forwarding.record_clock(member, clock_ms)
         for placed in parts.placed:

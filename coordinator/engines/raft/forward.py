@@ -74,7 +74,7 @@ class Forwarding:
         """By member: a reading of its clock, and the local time at which it arrived."""
         self._received_clocks: dict[int, int] = {}
         self._restarted: set[int] = set()
-        """Members that have sent no frame since they restarted."""
+        """Members whose last clock reading is from before their restart."""
         replica.ask_again = self._retry
 
     @property
@@ -97,16 +97,14 @@ class Forwarding:
         self._received_clocks[member] = clock_ms
 
     def record_restart(self, member: int) -> None:
-        """Forget a member's clock, which a reboot resets, and wait for its next frame.
+        """Forward nothing to a member until `resume`, because a reboot resets its clock.
 
         This member may have missed both the restart and the reelection of its leader.
         """
-        self._clocks.pop(member, None)
-        self._received_clocks.pop(member, None)
         self._restarted.add(member)
 
-    def record_frame(self, member: int) -> None:
-        """Resume forwarding to a restarted member, even if its release sends no clock readings."""
+    def resume(self, member: int) -> None:
+        """Resume forwarding to a restarted member."""
         self._restarted.discard(member)
 
     def _clock_of(self, member: int) -> tuple[int, int] | None:

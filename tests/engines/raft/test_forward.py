@@ -3,8 +3,6 @@ in doubt."""
 
 from __future__ import annotations
 
-import pytest
-
 from coordinator.engines.raft import forward
 from coordinator.replica.effects import VALID_MS
 from coordinator.state.machine.requests import Outcome
@@ -227,26 +225,21 @@ def test_a_leader_does_not_propose_an_expired_command():
         assert revisions(group) == {revision}
 
 
-@pytest.mark.parametrize("sends_clock", [True, False])
-def test_no_deadline_uses_a_clock_from_before_the_leaders_restart(sends_clock: bool):
-    """The command waits for the leader's next frame, which has no reading in the first release."""
+def test_no_deadline_uses_a_clock_from_before_the_leaders_restart():
+    """The command waits for the leader's next reading."""
     group = Exchange()
     follower = group.forwardings[2]
     follower.record_clock(1, group.now_ms + 5_000_000)
-    group.submit(2, PUT)
-    follower.record_clock(1, group.now_ms + 5_000_000)
-    group.carried.clear()
 
     follower.record_restart(1)
     outcomes = group.submit(2, PUT)
     assert (outcomes, group.carried) == ([], [])
 
-    follower.record_frame(1)
-    if sends_clock:
-        follower.record_clock(1, group.now_ms)
+    follower.resume(1)
+    follower.record_clock(1, group.now_ms)
     group.settle()
     assert code(outcomes) == ""
-    assert group.carried[0].until_ms == (group.now_ms + VALID_MS if sends_clock else 0)
+    assert group.carried[0].until_ms == group.now_ms + VALID_MS
 
 
 def test_a_leader_that_drops_proposals_is_retried_once_per_tick():

@@ -239,7 +239,7 @@ def test_placements_are_handled_before_the_entries_are_applied():
     one.peers.received(2, encode_frame(frame))
     names = [(call[0], type(call[-1])) for call in one.book.calls]
     assert names == [
-        ("record_frame", int),
+        ("resume", int),
         ("placed", Placed),
         ("take", Forward),
         ("take", Renew),
@@ -349,13 +349,20 @@ def test_a_late_hello_does_not_replace_the_newer_process():
         assert one.peers.admit(one.hello(incarnation=run)) == ""
 
 
-def test_forwarding_learns_of_a_restart_once_and_of_the_next_frame():
-    """A process that only reconnects keeps its clock, so commands need not wait for it."""
+@pytest.mark.parametrize(
+    "frame",
+    [PeerFrame(clocks=[7]), PeerFrame(messages=[Message(MessageType.MSG_HEARTBEAT, 1, 2, 9)])],
+    ids=["clock", "first release"],
+)
+def test_forwarding_waits_for_the_clock_of_a_restarted_member(frame: PeerFrame):
+    """A reconnection is no restart, and the relay's frames have neither a clock nor messages."""
     one = One()
     for incarnation in (1, 1, 2, 2):
         one.peers.admit(one.hello(incarnation=incarnation))
     one.peers.take(2, PeerFrame())
-    assert one.book.calls == [("record_restart", 2), ("record_frame", 2)]
+    assert one.book.calls == [("record_restart", 2)]
+    one.peers.take(2, frame)
+    assert one.book.calls[1] == ("resume", 2)
 
 
 def test_foreign_and_removed_members_are_refused():
