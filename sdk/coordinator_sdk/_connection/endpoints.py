@@ -228,11 +228,11 @@ class RetryPolicy:
             object.__setattr__(self, name, None if value is None else _seconds(value))
         object.__setattr__(self, "jitter", jitter)
 
-    def __getstate__(self) -> list[object]:
+    def _get_state(self) -> list[object]:
         values = [getattr(self, field.name) for field in fields(self)]
         return [*values, self.deadline is _OMITTED_DEADLINE]  # Earlier releases skip the last item.
 
-    def __setstate__(self, state: list[object]) -> None:
+    def _set_state(self, state: list[object]) -> None:
         for field, value in zip(fields(self), state, strict=False):
             object.__setattr__(self, field.name, value)
         if state[len(fields(self)) :] == [True]:
@@ -261,3 +261,8 @@ class RetryPolicy:
         """
         length = min(self.cap, _seconds(longest), self.base * 2.0 ** min(attempt - 1, 30))
         return length * random() if self.jitter else length
+
+
+# In early releases of Python 3.11, a frozen dataclass with slots replaces these two methods.
+RetryPolicy.__getstate__ = RetryPolicy._get_state  # type: ignore[method-assign, assignment]
+RetryPolicy.__setstate__ = RetryPolicy._set_state  # type: ignore[attr-defined]
