@@ -458,7 +458,8 @@ async def main(url: str, format: int) -> None:
             await checks(client)
             await shortcuts(client)
         if format >= 5:
-            from tests.releases.looking import use_history  # Earlier releases lack its imports.
+            # Earlier releases lack its imports.
+            from tests.releases.historical_reads import use_history
             from tests.releases.messages import use_messages
 
             await use_messages(client)

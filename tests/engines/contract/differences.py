@@ -37,7 +37,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/operations/test_cluster.py::test_members": NO_MEMBERS,
     "tests/operations/test_cluster.py::test_the_last_voter_cannot_be_removed": NO_MEMBERS,
     "tests/operations/test_defragment.py::test_defragmenting_releases_disk_space": SIZE,
-    "tests/api/test_differing.py": BEGINS_ANEW,
+    "tests/api/test_state_divergence.py": BEGINS_ANEW,
     "tests/operations/test_health.py::test_a_leaderless_member_is_live_but_not_ready": NO_PEERS,
     "tests/api/test_no_leader.py": NO_PEERS,
     "tests/api/limits/test_large_changes.py::"
@@ -58,7 +58,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/server/websocket/test_websocket.py::test_a_client_that_never_reads_is_paused": SIZE,
     "tests/server/websocket/test_websocket.py::test_the_request_size_limit_is_exact": SIZE,
     "tests/domains/services/test_targets.py::test_targets_are_served_without_a_leader": NO_PEERS,
-    "tests/domains/topics/test_signals_together.py::"
+    "tests/domains/topics/test_signals_across_members.py::"
     "test_signals_and_requests_survive_a_lost_member": NO_PEERS,
     "tests/server/etcd/test_server_metrics.py::"
     "test_etcds_alerts_and_dashboards_have_data": NO_PEERS,
