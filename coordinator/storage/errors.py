@@ -24,7 +24,9 @@ SPACE_RETRY_SECONDS: Final = 1.0
 """The default pause before retrying after a full disk."""
 
 REMEDY: Final = (
-    "restore a backup or, in a cluster, rebuild this member from its peers. If state.db is intact, "
+    "if a majority of the members is healthy, replace this one (`coordctl member remove`, then "
+    "`coordctl member add`). Otherwise, restore a backup on every member; never restore only one "
+    "member of a cluster, and never delete a log segment. If state.db is intact, "
     "`coordctl snapshot salvage DATA_DIR FILE` makes a backup from it, without the last writes "
     "that had reached only the log"
 )

@@ -202,6 +202,7 @@ class _Scan:
         self._check_padding(path, image)
         used = max(self.log.offset, used_length(image))
         if is_last:
+            self._check_length(path, image, used)
             self._check_tail(path, image, salt, used)
         elif used > self.log.offset and is_lone_byte(image, self.log.offset, used):
             self._report_stray(path, used - 1)
@@ -256,6 +257,16 @@ class _Scan:
             if problem is not None:
                 raise LogDamaged(path, offset, problem)
             track_batch(self.log.spans, batch)
+
+    def _check_length(self, path: str, image: bytes, used: int) -> None:
+        """Refuse a truncated last segment, unless zeros show that no record followed its last one.
+
+        A segment has its full size before it gets its name, so no crash leaves it shorter.
+        """
+        is_truncated = len(image) < self.log.spans[-1].size
+        ends_in_unused_space = used == self.log.offset < len(image)
+        if is_truncated and not ends_in_unused_space:
+            raise LogDamaged(path, len(image), "the segment was truncated")
 
     def _check_tail(self, path: str, image: bytes, salt: int, used: int) -> None:
         """Decide whether the end of the last segment is clean, torn or damaged."""

@@ -232,6 +232,9 @@ class SegmentedLog:
             self._log_id, span.sequence, span.base, size, self._end, self._epoch
         )
         try:
+            # The spare may have been emptied to free space, and recovery refuses a short segment.
+            if self._files.size(fd) < size:
+                self._files.truncate(fd, size)
             write_all(self._files, fd, header.encode(), 0)
             self._sync(fd, span.path)
             self._files.rename(f"{self._directory}/{name}", span.path)

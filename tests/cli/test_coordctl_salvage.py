@@ -47,6 +47,8 @@ def segments(log: Path) -> list[Path]:
 LOSSES: dict[str, Callable[[Path], object]] = {
     "oldest deleted": lambda log: segments(log)[0].unlink(),
     "oldest emptied": lambda log: os.truncate(segments(log)[0], 0),
+    "newest deleted": lambda log: segments(log)[-1].unlink(),
+    "newest cut before its records": lambda log: os.truncate(segments(log)[-1], 512),
     "newest emptied": lambda log: os.truncate(segments(log)[-1], 0),
     "newest cut in a record": lambda log: os.truncate(segments(log)[-1], 4096),
     "all deleted": lambda log: [path.unlink() for path in segments(log)],
@@ -117,15 +119,14 @@ async def test_a_lost_log_is_refused_with_its_remedy(member: Path, loss: str) ->
         assert COMMAND in str(refusal.value)
 
 
-async def test_a_lost_newest_segment_is_reported(
-    member: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    """A member that continues from a database that is ahead of its log does not do so silently."""
+async def test_a_refusal_ends_when_the_segment_is_back(member: Path, tmp_path: Path) -> None:
+    """The refused start writes nothing that would conflict with the missing segment."""
+    newest = segments(member / "log")[-1]
+    moved = newest.rename(tmp_path / "moved")
+    with pytest.raises(StorageDamaged):
+        await open_member(member)
+    moved.rename(newest)
     await open_member(member)
-    assert COMMAND not in caplog.text
-    segments(member / "log")[-1].unlink()
-    await open_member(member)
-    assert COMMAND in caplog.text
 
 
 async def test_the_backup_names_its_cluster(data: Path, tmp_path: Path) -> None:

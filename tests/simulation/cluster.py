@@ -23,7 +23,7 @@ from coordinator.node.membership.bootstrap import CannotJoin
 from coordinator.node.node import Node
 from coordinator.raft import Role
 from coordinator.state.domain import Domain
-from coordinator.storage.errors import LogDamaged, StorageError
+from coordinator.storage.errors import LogDamaged, StorageDamaged, StorageError
 from coordinator.wire.command import FORMAT
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.replica.cores import core_of
@@ -169,7 +169,7 @@ class Host:
         elif isinstance(failure, ConfigError) and self.disk.identity is None:
             # Its flags name the members there are: it was removed again before it had begun.
             self.counts["joins refused"] += 1
-        elif not isinstance(failure, StorageError) or isinstance(failure, LogDamaged):
+        elif not isinstance(failure, StorageError) or isinstance(failure, StorageDamaged):
             self.cluster.complain(f"{self.name} stopped over {failure!r}")
 
     def _leave_network(self, *, is_silent: bool) -> None:

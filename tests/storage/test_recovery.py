@@ -119,6 +119,29 @@ def test_grown_or_shrunk_segment_is_restored_to_its_size():
         assert files.content(FIRST) == image
 
 
+def test_truncation_that_may_have_removed_a_record_is_damage():
+    """This holds at every byte, also among a record's own zeros, and the file is left as it is."""
+    files = log_of(batch(1, 2), LogBatch(hard_state=HardState(1, 1, 1)), batch(3, 4))
+    image = files.content(FIRST)
+    for length in range(used(files) + 1):
+        files.put(FIRST, image[:length])
+        with pytest.raises(LogDamaged):
+            read(files)
+        assert files.content(FIRST) == image[:length]
+
+
+def test_emptied_spare_does_not_become_a_truncated_segment():
+    """The spare holds no record, so an operator who empties it loses nothing."""
+    bench = MemoryLogBench()
+    bench.open()
+    bench.settle()
+    bench.files.truncate(bench.files.open("log/spare"), 0)
+    for n in range(1, 7):
+        bench.write(batch(n, n, size=4000))
+    assert len(bench.files.content(SECOND)) == SEGMENT_BYTES
+    assert bench.reopen().last_index == 6
+
+
 def test_lost_record_in_the_middle_is_damage():
     """A record that reads as zeros is damage if a later one is intact."""
     files = log_of(batch(1, 2))

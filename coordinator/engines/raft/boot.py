@@ -34,6 +34,7 @@ from coordinator.storage.errors import (
     DirectoryForeign,
     MetadataDamaged,
     StateDamaged,
+    StorageDamaged,
 )
 from coordinator.storage.record import LogBatch
 from coordinator.storage.wal import LogWriter
@@ -133,6 +134,7 @@ async def boot(
             origin = origin or await _former_origin(config, identity, environment, inquire)
             await _begin_cluster(machine, identity, origin.members, store, log, contents)
         elif machine.index > contents.last_index:
+            _check_short_log(machine, identity, contents)
             await _drop_log(machine, log, contents)
         if machine.index:
             peers = membership.peer_urls(machine, identity.member_id)
@@ -300,16 +302,32 @@ async def _rejoin_peers(
     return await rejoin(cluster, config.name, identity, inquire)
 
 
+def _check_short_log(machine: Machine, identity: MemberIdentity, contents: LogContents) -> None:
+    """Report a log that ends before the state database, unless a crash can explain it.
+
+    Raises:
+        StorageDamaged: The cluster has other members, which rely on the lost entries and votes.
+    """
+    # Only a new or restored cluster writes its database before its log.
+    if machine.index == FIRST_INDEX or machine.is_just_restored:
+        return
+    # Learners count too, because the lost entries may have promoted them.
+    members = {*machine.conf_state.voters, *machine.conf_state.learners}
+    if members != {identity.member_id}:
+        raise StorageDamaged(
+            f"the end of the log is missing: it ends at index {contents.last_index}, but the "
+            f"state database ends at {machine.index}; {REMEDY}"
+        )
+    _log.error(
+        "the end of the log is missing, so this member continues from state.db. Any writes "
+        "after revision %d are lost here, and their fencing tokens may be reused; %s",
+        machine.keyspace.revision,
+        REMEDY,
+    )
+
+
 async def _drop_log(machine: Machine, log: LogWriter, contents: LogContents) -> None:
     """Restart the log at the index of the state database, which is ahead of it."""
-    # Only a new or restored cluster writes its database before its log.
-    if machine.index > FIRST_INDEX and not machine.is_just_restored:
-        _log.error(
-            "the end of the log is missing, so this member continues from state.db. Any writes "
-            "after revision %d are lost here, and their fencing tokens may be reused; %s",
-            machine.keyspace.revision,
-            REMEDY,
-        )
     metadata = SnapshotMetadata(machine.conf_state, machine.index, machine.term)
     hard = contents.hard_state
     contents.hard_state = HardState(max(hard.term, machine.term), hard.vote, machine.index)

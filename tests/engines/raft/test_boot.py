@@ -186,7 +186,7 @@ async def test_damaged_record_is_refused(tmp_path: Path, altered: str):
     with sqlite3.connect(tmp_path / "state.db") as database:
         assert database.execute(f"UPDATE members SET data = {altered}").rowcount == 1
     database.close()
-    with pytest.raises(StateDamaged, match="records in members were altered; restore a backup"):
+    with pytest.raises(StateDamaged, match="records in members were altered; .*restore a backup"):
         await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
 
 
@@ -206,7 +206,7 @@ async def test_lost_state_database_is_refused(tmp_path: Path):
     lose_state(tmp_path)
     before = sizes(tmp_path / "log")
     for _ in range(2):
-        with pytest.raises(StateDamaged, match="rebuild"):
+        with pytest.raises(StateDamaged, match="restore a backup"):
             await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
     after = sizes(tmp_path / "log")
     assert {name: after.get(name) for name in before} == before
