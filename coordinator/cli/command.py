@@ -2,7 +2,7 @@
 
 Flags can appear anywhere on the command line, except after the ``--`` that introduces a child
 command. The subcommands ``ls`` and ``list`` are interchangeable, except that ``lock list`` acquires
-a lock named ``list``.
+a lock named ``list``. ``help COMMAND`` means ``COMMAND --help``.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Any, NoReturn, Self, TypedDict
 
 from coordinator.cli import examples, prompt
@@ -91,6 +92,10 @@ class Parser(HelpfulParser):
         words = list(args or ())
         if self._subparsers is not None:
             at = self._command_index(words)
+            if words[at : at + 1] == ["help"]:
+                # After a `--`, the added flag would be an argument, and the command would run.
+                names = takewhile(lambda word: not word.startswith("-"), words[at + 1 :])
+                return self.parse_known_args([*names, "--help"], namespace)
             if at < len(words) and words[at] not in self.commands:
                 synonym = SYNONYMS.get(words[at], "")
                 words[at] = synonym if synonym in self.commands else words[at]
@@ -115,6 +120,8 @@ class Parser(HelpfulParser):
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
                 hint = self.flag_hint(word) or self._general_flag_hint()
+                if word == "-o" and "command" in (self.usage or ""):  # It may be the child's flag.
+                    hint += ", or put `--` before the command to run"
                 self.error(f"unknown flag: {word.split('=')[0]} ({hint})")
         parsed.args = rest + after
         parsed.dashed = len(rest) if dashed else None

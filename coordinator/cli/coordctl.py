@@ -92,6 +92,7 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
         description="Command-line client for a Coordinator cluster.",
         epilog=EPILOG,
     )
+    parser.add_argument("--version", action="version", version=f"{PROGRAM} {__version__}")
     parser.lacks_globals = True
     command_set = CommandSet(parser, parser.command_of(words))
     for title, modules in SECTIONS.items():

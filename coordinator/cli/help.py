@@ -128,7 +128,8 @@ class HelpfulParser(argparse.ArgumentParser):
         flag = word.partition("=")[0]
         closest = get_close_matches(flag, self._option_string_actions, n=1, cutoff=0.8)
         hint = f"did you mean {closest[0]}?" if closest and flag not in closest else ""
-        if flag in ("--json", "--output", "--format") and "-w" in self._option_string_actions:
+        is_format = flag in ("-o", "-ojson", "-oyaml", "--json", "--output", "--format")
+        if is_format and "-w" in self._option_string_actions:
             hint = "choose the output format with -w, as in `-w json`"
         return FLAG_ADVICE.get(f"{self.prog} {flag}", hint)
 

@@ -34,6 +34,7 @@ from coordinator_sdk.protocol.kv import (
     TxnResult,
 )
 from coordinator_sdk.protocol.locks import LockHolder, LockInfo
+from coordinator_sdk.testing import free_port
 
 
 def parse(*words: str) -> argparse.Namespace:
@@ -399,11 +400,30 @@ def test_put_prompts_for_a_value_only_at_a_terminal(
 
 
 @pytest.mark.medium
-def test_lock_list_hints_at_lock_ls(capsys: pytest.CaptureFixture[str]) -> None:
-    """`lock list` names the command that was probably meant, before it connects or waits."""
-    for words in ("list", "lists", "list true", "--name list"):
-        assert main(["lock", *words.split(), "--shared", "--permits=2"]) == errors.BAD_ARGUMENTS
-        assert ("`coordctl lock ls`" in capsys.readouterr().err) == (words == "list")
+@pytest.mark.parametrize(
+    ("words", "meant"),
+    [
+        ("lock list", "lock ls"),
+        ("lock list prefix", "lock ls"),
+        ("lock status deploy", "lock show"),
+        ("lock unlock deploy", "lock force-release"),
+        ("lock acquire deploy -- true", "lock NAME"),
+        ("elect ls", "election ls"),
+        ("elect status scheduler", "election show"),
+        ("lock lists", ""),
+        ("lock --name list", ""),
+        ("lock status -- deploy", ""),
+        ("elect status host -- deploy", ""),
+        ("elect --listen status", ""),
+    ],
+)
+def test_a_guessed_subcommand_gets_a_warning(
+    words: str, meant: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The warning names the likely command before coordctl connects, and refuses nothing."""
+    unreachable = [f"--endpoints=127.0.0.1:{free_port()}", "--dial-timeout=10ms"]
+    assert main([*unreachable, *words.split()]) == errors.BAD_CONNECTION
+    assert (f"`coordctl {meant}" in capsys.readouterr().err) == bool(meant)
 
 
 @pytest.mark.medium

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from coordinator import __version__
 from coordinator.cli import coordctl, serve
 from coordinator.cli.server.settings import FIRST, MOST_USED
 from coordinator.config import setting_fields
@@ -88,3 +89,45 @@ def test_an_unknown_server_flag_gets_a_hint(
     with pytest.raises(SystemExit, match="2"):
         serve.main(["serve", flag, "1"])
     assert hint in capsys.readouterr().err
+
+
+def output_of_coordctl(capsys: pytest.CaptureFixture[str], words: str) -> str:
+    """Return the output of a command line that the parser answers by itself."""
+    with pytest.raises(SystemExit, match="0"):
+        coordctl.main(words.split())
+    return capsys.readouterr().out
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(
+    ("words", "command"),
+    [
+        ("help", ""),
+        ("help lock", "lock"),
+        ("help lock show", "lock show"),
+        ("--namespace shop help service list", "service ls"),
+        ("service help", "service"),
+        ("help version -- now", "version"),
+    ],
+)
+def test_help_is_also_a_command(
+    words: str, command: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """It prints the page of `--help`, and does not run the command."""
+    assert output_of_coordctl(capsys, words) == output_of_coordctl(capsys, f"{command} --help")
+
+
+@pytest.mark.medium
+def test_coordctl_has_a_version_flag(capsys: pytest.CaptureFixture[str]) -> None:
+    """A child command keeps its own flag of that name."""
+    assert __version__ in output_of_coordctl(capsys, "--version")
+    parsed, _ = coordctl.build_parser().parse_known_args(["lock", "a", "--", "b", "--version"])
+    assert parsed.args == ["a", "b", "--version"]
+
+
+@pytest.mark.parametrize("words", ["-o json lock ls", "lock ls -o json", "service ls -ojson"])
+def test_a_guessed_format_flag_names_the_real_one(
+    words: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert coordctl.main(words.split()) == 1
+    assert "-w json" in capsys.readouterr().err

@@ -21,6 +21,18 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.elections import ElectionLeader
 
 DEFAULT_TTL = 10.0
+GUESSES = {
+    "help": "For help, run `coordctl elect --help`",
+    **dict.fromkeys(("ls", "list"), "To list elections, run `coordctl election ls`"),
+    **dict.fromkeys(
+        ("show", "why", "status", "info", "get", "describe", "inspect"),
+        "To inspect an election, run `coordctl election show NAME`",
+    ),
+    **dict.fromkeys(
+        ("observe", "watch"), "To watch an election, run `coordctl election observe NAME`"
+    ),
+}
+"""Advice for names that look like subcommands. Scripts may use them, so they are not refused."""
 
 
 def add(command_set: CommandSet) -> None:
@@ -62,6 +74,8 @@ async def elect(context: Context) -> int | None:
         async with context.client() as client:
             await (recipe.listen if recipe.is_wanted() else listen)(context, client, name)
         return None
+    if name in GUESSES and context.dashed is None:
+        output.notify(f"Warning: this campaigns in an election named {name!r}. {GUESSES[name]}")
     value = kv.encode(rest[0]) if rest else b""
     async with context.client() as client:
         if recipe.is_wanted() and not command:

@@ -24,6 +24,22 @@ if TYPE_CHECKING:
     from coordinator_sdk import Lock, LockInfo, Semaphore
 
 WORDS = ("ls", "show", "why", "release", "force-release")
+GUESSES = {
+    "list": "To list locks, run `coordctl lock ls`",
+    "help": "For help, run `coordctl lock --help`",
+    **dict.fromkeys(
+        ("status", "info", "get", "describe", "inspect"),
+        "To inspect a lock, run `coordctl lock show NAME`",
+    ),
+    **dict.fromkeys(
+        ("unlock", "delete", "del", "remove", "rm"),
+        "To release a lock, run `coordctl lock force-release NAME --reason WHY`",
+    ),
+    **dict.fromkeys(
+        ("acquire", "create", "take", "hold"), "To acquire another lock, run `coordctl lock NAME`"
+    ),
+}
+"""Advice for names that look like subcommands. Scripts may use them, so they are not refused."""
 
 
 def add(command_set: CommandSet) -> None:
@@ -101,11 +117,9 @@ async def hold(context: Context) -> int | None:
                 f"`{name}` is a command only directly after `lock`; to acquire a lock with that "
                 f"name, use `lock --name {name}`"
             )
-        if name == "list" and not args:
-            output.notify(
-                "Warning: this acquires a lock named 'list'. To list locks, press Ctrl-C and run "
-                "`coordctl lock ls`"
-            )
+        if name in GUESSES and context.dashed != 1:
+            runs = f", and runs the program {args[0]!r}" if args else ""
+            output.notify(f"Warning: this acquires a lock named {name!r}{runs}. {GUESSES[name]}")
     if flags.shared and flags.permits is not None:
         raise UsageError(
             "--shared and --permits cannot be combined: a shared lock has any number of holders, "
