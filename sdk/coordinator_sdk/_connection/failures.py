@@ -133,6 +133,12 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
     why = f" ({str(last_error) or type(last_error).__name__})" if last_error is not None else ""
     if isinstance(last_error, ConnectionLost) and last_error.details.get("is_refusal"):
         return ConnectFailed(f"{', '.join(urls)} refused this client{why}", endpoints=[*urls])
+    for error in last_errors.values():
+        if isinstance(error, ClientError) and error.details.get("is_listening"):
+            # Starting a server would not help, and the error has its own advice about TLS.
+            return ConnectFailed(
+                f"no coordinator answers at {', '.join(urls)} ({error})", endpoints=[*urls]
+            )
     advice = "start one with `make run` or `coordinator serve`"
     if isinstance(last_error, ConnectionLost) and last_error.details.get("is_stranger"):
         why = f", but another program or protocol does{why}"

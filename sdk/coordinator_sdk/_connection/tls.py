@@ -204,7 +204,7 @@ def explain_tls_error(error: Exception, endpoint: Endpoint) -> tuple[Exception, 
 
 
 def _connect_error(text: str, error: Exception, endpoint: Endpoint) -> ConnectFailed:
-    failure = ConnectFailed(text, endpoints=[endpoint.url])
+    failure = ConnectFailed(text, endpoints=[endpoint.url], is_listening=True)
     failure.__cause__ = error
     return failure
 

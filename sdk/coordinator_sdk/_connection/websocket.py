@@ -141,7 +141,7 @@ class WebSocket(asyncio.Protocol):
         """Notify the owner, once."""
         error = self._error or exc
         if not self._is_open and not self._response and not isinstance(error, SSLError):
-            error = self._error or ConnectionLost(explain_silence(self.endpoint))
+            error = self._error or ConnectionLost(explain_silence(self.endpoint), is_listening=True)
         elif not self._is_open and not b"HTTP/".startswith(self._response[:5]):
             error = self._error or ConnectionLost(_NOT_HTTP, is_stranger=True)
         if error is None:

@@ -15,6 +15,7 @@ from coordinator_sdk import TLS, Client, ConnectFailed, InvalidRequest
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._connection.lines import Line
 from coordinator_sdk._connection.tls import TlsContexts, explain_tls_error
+from coordinator_sdk.testing import free_port
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
 from tests.support.certificates import Authority
@@ -96,6 +97,18 @@ async def test_a_server_may_require_a_client_certificate(authority: Authority) -
         url = f"https://localhost:{server.port}"
         tls = TLS(ca=authority.file)
         await refusal("a client certificate, tls=TLS(cert=", url, tls=tls)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("stopped_members", [0, 1])
+async def test_a_client_without_a_certificate_is_not_told_to_start_a_server(
+    authority: Authority, stopped_members: int
+) -> None:
+    """The error names the certificate, even if another endpoint is down."""
+    async with fake_server(context=authority.context("localhost", verifies_clients=True)) as server:
+        ports = [server.port, *(free_port() for _ in range(stopped_members))]
+        urls = ",".join(f"https://localhost:{port}" for port in ports)
+        assert "make run" not in await refusal("cert=", urls, tls=TLS(ca=authority.file))
 
 
 @pytest.mark.parametrize(
