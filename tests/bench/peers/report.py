@@ -91,7 +91,7 @@ def subscriber_verdicts(page: str) -> dict[str, Verdict]:
 
 
 def headline(history: History) -> str:
-    """The README's sentence and table."""
+    """The README's summary and table."""
     verdicts = {name: history.verdict(name, COMPARED[name].against[0]) for name in PUBLISHED}
     against_nats = subscriber_verdicts(PAGE.read_text(encoding="utf-8"))
     close = {
@@ -100,8 +100,8 @@ def headline(history: History) -> str:
         for run in history.of(name, "etcd").values()
         if run.speedup(name, "etcd") < CLEAR_SPEED
     }
-    sentence = summary(verdicts, against_nats, close)
-    return f"{sentence}\n\n{comparison(history, HEADLINE, brief=True)}"
+    sentences = summary(verdicts, against_nats, close)
+    return f"{sentences}\n\n{comparison(history, HEADLINE, brief=True)}"
 
 
 def goal_text(history: History, goals: Goals, name: str, contestant: str) -> str:

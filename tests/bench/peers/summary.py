@@ -1,4 +1,4 @@
-"""The README's sentence about performance: the wins in its table, and every published loss."""
+"""The README's summary of speed: the wins and ties of the main workloads, and every loss."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FAILURES = {
     "failover_follower": "a frozen follower",
 }
 OTHERS = {
-    "failover_new_client": "failover without a standby",
+    "failover_new_client": "failover without a standby connection",
     "discovery_c50": "HTTP discovery",
     "grpc_put_1x1": "sequential gRPC puts",
     "grpc_put_10x10": "concurrent gRPC puts",
@@ -33,13 +33,12 @@ OTHERS = {
 SUBSCRIBERS = {"latency": "subscriber latency", "CPU": "server CPU use"}
 """The subjects of the comparison with NATS, by a word in the labels of its rows."""
 HEADLINE = [
-    *(f"{call}_{NEAR_MS}ms_follower" for call in CALLS),
-    "failover_killed",
-    "failover_frozen",
+    *(f"{call}_{NEAR_MS}ms_follower" for call in CALLS if call != "register"),
+    *FAILURES,
 ]
 """The rows of the README."""
 CLEAR_SPEED = 1.25
-"""The README shows only followers, so it qualifies a win that is smaller at the leader."""
+"""The README claims a win only for followers if the speed at the leader is below this."""
 UNCONFIRMED = "A second run has not yet confirmed all comparisons with other systems."
 
 
@@ -65,16 +64,13 @@ def _recovery(rows: Collection[str]) -> list[str]:
     return [f"recovery from {' or '.join(failures)}"] if failures else []
 
 
-def _wins(won: set[str], close: Collection[str]) -> list[str]:
-    calls = []
-    for call in _calls(won, "follower"):
-        if call not in _calls(won, "leader"):
-            calls.append(f"{call} (with no gain at the leader)")
-        elif call in _calls(close, "leader"):
-            calls.append(f"{call} (with little gain at the leader)")
-        else:
-            calls.append(call)
-    return calls + _recovery(won.intersection(HEADLINE))
+def _subjects(rows: set[str]) -> list[str]:
+    """Describe the rows of followers and failures, and say if the leader's row is not included."""
+    at_leader = _calls(rows, "leader")
+    calls = [
+        call if call in at_leader else f"{call} at a follower" for call in _calls(rows, "follower")
+    ]
+    return calls + _recovery(rows)
 
 
 def _losses(lost: set[str]) -> dict[str, list[str]]:
@@ -104,13 +100,19 @@ def summary(
     """
     if Verdict.UNCONFIRMED in (*verdicts.values(), *against_nats.values()):
         return UNCONFIRMED
-    wins = _wins({name for name, one in verdicts.items() if one is Verdict.WIN}, close)
+    won = {name for name, one in verdicts.items() if one is Verdict.WIN}
+    wins = _subjects(won - {name for name in close if name.endswith("_leader")})
+    ties = _subjects({name for name, one in verdicts.items() if one is Verdict.TIE})
     losses = _losses({name for name, one in verdicts.items() if one is Verdict.LOSS})
     labels = " ".join(label for label, one in against_nats.items() if one is Verdict.LOSS)
     if labels:
         losses["NATS"] = [subject for word, subject in SUBSCRIBERS.items() if word in labels]
-    lead = f"beats etcd in {_series(wins)}" if wins else "is no faster than etcd in this table"
-    if not losses:
-        return f"Coordinator {lead}."
-    behind = _series([f"{system} ({', '.join(subjects)})" for system, subjects in losses.items()])
-    return f"Coordinator {lead}, {'but' if wins else 'and'} trails {behind}."
+    sentences = []
+    if wins:
+        sentences.append(f"Coordinator is **faster** than etcd in {_series(wins)}.")
+    if ties:
+        sentences.append(f"Coordinator is **about as fast** as etcd in {_series(ties)}.")
+    if losses:
+        behind = [f"than {system} in {_series(subjects)}" for system, subjects in losses.items()]
+        sentences.append(f"Coordinator is **slower** {_series(behind)}.")
+    return "\n".join(f"- {sentence}" for sentence in sentences)

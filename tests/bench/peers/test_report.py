@@ -129,14 +129,21 @@ def test_the_summary_omits_no_loss(others: Verdict) -> None:
 
 def test_the_summary_claims_only_confirmed_wins() -> None:
     """A win at a follower is qualified unless it holds at the leader too."""
-    won = TIES | {"discover_2ms_follower": Verdict.WIN}
-    assert summary.CALLS["discover"] not in summary.summary(TIES, {})
+    won = {"discover_2ms_follower": Verdict.WIN}
     assert summary.CALLS["discover"] in summary.summary(won, {})
-    assert "leader" in summary.summary(won, {})
+    assert "follower" in summary.summary(won, {})
     everywhere = won | {"discover_2ms_leader": Verdict.WIN}
-    assert "leader" not in summary.summary(everywhere, {})
-    assert "leader" in summary.summary(everywhere, {}, close={"discover_2ms_leader"})
+    assert "follower" not in summary.summary(everywhere, {})
+    assert "follower" in summary.summary(everywhere, {}, close={"discover_2ms_leader"})
     assert summary.summary(won | {"pubsub_redis": Verdict.UNCONFIRMED}, {}) == summary.UNCONFIRMED
+
+
+def test_the_summary_separates_wins_ties_and_losses() -> None:
+    """Each workload appears only in the sentence for its verdict."""
+    verdicts = TIES | {"discover_2ms_follower": Verdict.WIN, "lock_2ms_follower": Verdict.LOSS}
+    sentences = summary.summary(verdicts, {}).splitlines()
+    for call, expected in zip(("discover", "register", "lock"), sentences, strict=True):
+        assert [one for one in sentences if summary.CALLS[call] in one] == [expected]
 
 
 def test_the_verdicts_against_nats_are_found() -> None:
