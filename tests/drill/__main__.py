@@ -39,7 +39,7 @@ from tests.drill.pauses import pauses
 from tests.drill.postgres_engine import postgres_engine
 from tests.drill.powercut import powercut
 from tests.drill.production.page import ENGINES
-from tests.drill.production.page import write_page as write_sizing_page
+from tests.drill.production.page import write_page as write_soak_page
 from tests.drill.production.scenario import production
 from tests.drill.tickets import tickets
 from tests.drill.toolbox import toolbox
@@ -72,7 +72,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "visitors": visitors,
     "workers": workers,
 }
-PAGE_WRITERS = {"availability": write_availability_page, "production": write_sizing_page}
+PAGE_WRITERS = {"availability": write_availability_page, "production": write_soak_page}
 
 
 def main(argv: list[str]) -> int:

@@ -135,6 +135,6 @@ def parts_of(name: str, result: Result) -> list[tuple[Path, str]]:
     writers = {
         "scale": [(SIZING, sizing), (BENCHMARKS, delivery)],
         "consul": [(DETAILS, consul)],
-        "failure": [(SIZING, failure)],
+        "failure": [(BENCHMARKS, failure)],
     }
     return [(page, write(result)) for page, write in writers[name]]

@@ -1,4 +1,4 @@
-"""Writes the result of a soak to the sizing page, one sentence for each engine."""
+"""Writes the result of a soak to the benchmark results, one paragraph for each engine."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.bench.report import ROOT, replaced
 
-PAGE = ROOT / "docs/howto/sizing.md"
+PAGE = ROOT / "tests/bench/RESULTS.md"
 ENGINES = {"raft": "Raft", "postgres": "PostgreSQL"}
 
 
