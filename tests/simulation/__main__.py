@@ -1,16 +1,16 @@
-"""``python -m tests.simulation``: play seeds.
+"""``python -m tests.simulation``: run the simulator.
 
-    --seed N             play one seed, and tell what happened
-    --seeds N --from M   play many, count what happened in them, and fail below the floors
-    --jobs N             in that many processes
-    --resume FILE        note every seed there, and pass over those that it has of the same sources
-    --shared-log         let another system keep the log of the members
+    --seed N             run one seed, and print its report
+    --seeds N --from M   run many seeds, and fail if they cover too few events
+    --jobs N             use N processes
+    --resume FILE        record completed seeds, and skip those recorded for the same source code
+    --shared-log         simulate replicas on a shared log
     --liveness           check that a healthy majority serves during long faults of the others
-    --adversarial        play short runs with rapid faults, and check invariants at each step
-    --mutants [NAME]     hunt mutations, each in up to N seeds, and print rows for the page
+    --adversarial        use short runs with rapid faults, and check invariants at each step
+    --mutants [NAME]     try each mutation with up to N seeds, and print a table of the results
 
-The exit status is 1 if a promise was broken, if too little happened, or if one of the seeds that
-are played again, with other hash seeds, did not give the same run.
+The exit status is 1 if a guarantee was violated, if too few events were covered, or if repeating
+a seed with another hash seed produced a different run.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Whoever runs the cluster: adds members, promotes, removes and replaces them, moves the leader."""
+"""A simulated operator who adds, promotes, removes and replaces members, and moves the leader."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ def _is_done(task: asyncio.Future[None]) -> bool:
 
 
 def member_of(host: Host) -> int:
-    """Give the id of a machine's member."""
+    """Return the id of a machine's member."""
     if host.disk.identity is not None:
         return host.disk.identity.member_id
     return member_id(host.config.initial_advertise_peer_urls, TOKEN)

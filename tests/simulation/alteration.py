@@ -1,7 +1,7 @@
-"""A member whose state has gone wrong unnoticed: the others have to find it, and it is rebuilt.
+"""Injects state divergence into one member, which the cluster must detect and rebuild.
 
-What is altered is the hash chain alone, as if an entry had had another effect: so clients never
-read anything wrong, and every other promise can still be judged.
+Only the hash chain is altered, as if an entry had had a different effect. Clients therefore never
+read wrong data, and all other guarantees can still be checked.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A client as the protocol wants it: request ids, retries, a session kept alive."""
+"""A simulated client that follows the protocol: request IDs, retries and session renewals."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class Client:
         return outcome.result
 
     async def next_request(self) -> tuple[int, int]:
-        """Give the id of this client, which the cluster knows then, and of its next request."""
+        """Return the id of this client, which the cluster knows then, and of its next request."""
         if not self._is_known:
             await self._register()
         self._sequence += 1

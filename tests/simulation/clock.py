@@ -1,8 +1,7 @@
-"""Virtual time: an event loop that never waits, and lives that can be stopped and ended.
+"""A virtual-time event loop, and simulated processes that can be paused and killed.
 
-Everything runs on one `VirtualLoop`: members, disks, networks, clients. A `Life` is one run of
-one member: whatever is started inside it can be paused, as by SIGSTOP, and ended, as by a
-power cut, without a trace of clean-up code running.
+Members, disks, networks and clients all run on one `VirtualLoop`. A `Life` is one member's process.
+Its tasks can be paused, as by SIGSTOP, or killed without any cleanup, as by a power failure.
 """
 
 from __future__ import annotations
@@ -22,11 +21,11 @@ _LIFE: contextvars.ContextVar[Life | None] = contextvars.ContextVar("life", defa
 
 
 class NothingLeft(Exception):
-    """Somebody waits, and nothing will ever happen again."""
+    """A task is waiting, but no callback or timer is scheduled."""
 
 
 class NoEnd(Exception):
-    """So much has happened that nothing sensible can be going on."""
+    """The run has exceeded its limit on events, which suggests a livelock."""
 
 
 TURNS_MAX = 400_000
@@ -78,7 +77,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
     get_debug = staticmethod(bool)  # Every new future asks.
 
     def time(self) -> float:
-        """Give the virtual time in seconds."""
+        """Return the virtual time in seconds."""
         return self.now
 
     def call_soon(  # type: ignore[override]
@@ -166,7 +165,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
     ) -> asyncio.Future[Any]:
-        """Run it at once: there are no threads here."""
+        """Run the function synchronously, because the simulation has no threads."""
         future = self.create_future()
         try:
             future.set_result(func(*args))
@@ -179,16 +178,16 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
 
 def _ignore(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Say nothing about tasks that died with their life."""
+    """Suppress errors about the tasks of killed processes."""
 
 
 def current_life() -> Life | None:
-    """Give the life to which belongs what runs now; None for what is outside of all."""
+    """Return the simulated process of the running code, or None outside any process."""
     return _LIFE.get()
 
 
 class Life:
-    """One run of one member.
+    """A member's simulated process, from its start until it stops or crashes.
 
     Args:
         loop: Where it runs.
@@ -207,7 +206,7 @@ class Life:
         self.context.run(_LIFE.set, self)
 
     def run(self, callback: Callable[..., Any], *args: Any) -> None:
-        """Run something of this life, now or when the pause is over, or never."""
+        """Run a callback now, defer it if the process is paused, or drop it if it has ended."""
         if self.is_over:
             # Kept, because dropping a suspended coroutine would run its clean-up code.
             self._kept.append((callback, *args))
@@ -218,7 +217,7 @@ class Life:
             callback(*args)
 
     def bury(self) -> None:
-        """After the run: let clean-up code run after all, now that it changes nothing any more."""
+        """Run the process's cleanup code after the simulation, when it has no more effect."""
         self.is_over = self.is_paused = False
         left: list[Callable[[], Any]] = list(self._waiting)
         left += [partial(each[0], *each[1:]) for each in self._kept if isinstance(each, tuple)]
@@ -228,17 +227,17 @@ class Life:
             self._loop.call_soon(callback, context=contextvars.Context())
 
     def start(self, work: Any) -> asyncio.Task[Any]:
-        """Start a task that belongs to this life."""
+        """Start a task in this process."""
         task: asyncio.Task[Any] = self._loop.create_task(work, context=self.context)
         self._kept.append(task)
         return task
 
     def send(self, callback: Callable[..., Any], *args: Any) -> None:
-        """Have something run inside this life, soon."""
+        """Schedule a callback in this process."""
         self._loop.call_soon(callback, *args, context=self.context)
 
     def pause(self, seconds: float) -> None:
-        """Let nothing of this life run for a while; its clocks go on."""
+        """Pause the process for a while. Its clocks keep running."""
         if not self.is_paused and not self.is_over:
             self.is_paused = True
             self._loop.call_later(seconds, self._resume)
@@ -250,7 +249,7 @@ class Life:
             waiting.popleft()()
 
     def end(self) -> None:
-        """Let nothing of this life run ever again."""
+        """Kill the process, so that none of its callbacks runs again."""
         if self.is_over:
             return
         self.is_over = True
@@ -259,11 +258,11 @@ class Life:
             callback()
 
     def at_end(self, name: object, callback: Callable[[], None]) -> None:
-        """Have something called when this life ends."""
+        """Register a callback for the end of the process."""
         self._at_end[name] = callback
 
     def not_at_end(self, name: object) -> None:
-        """Take that back."""
+        """Remove a callback that `at_end` has registered."""
         self._at_end.pop(name, None)
 
 

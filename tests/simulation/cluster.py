@@ -1,4 +1,4 @@
-"""Members on simulated machines: started, paused, crashed, restarted, added and removed."""
+"""Starts, pauses, crashes, restarts, adds and removes members on simulated machines."""
 
 from __future__ import annotations
 
@@ -50,18 +50,18 @@ class Environment:
         return self._host.disk.open_directory()
 
     def open_network(self, config: Config) -> MemoryNetwork:
-        """Give the network between members."""
+        """Return the network between members."""
         return self._host.open_network()
 
     def monotonic_ns(self) -> int:
-        """Give nanoseconds on a clock that never jumps, and starts anew with every boot."""
+        """Return nanoseconds on a clock that never jumps, and starts anew with every boot."""
         host = self._host
         return int((host.loop.now - host.booted_at) * host.pace * 1e9)
 
     boottime_ns = monotonic_ns
 
     def wall_ms(self) -> int:
-        """Give what the machine takes for Unix time."""
+        """Return the Unix time on this machine's clock."""
         return EPOCH_MS + int(self._host.loop.now * 1000) + self._host.wall_offset_ms
 
 
@@ -113,7 +113,7 @@ class Host:
         return self.node is not None and core_of(self.node.replica).role is Role.CANDIDATE
 
     def open_network(self) -> MemoryNetwork:
-        """Give the member of this life its network."""
+        """Provide the network for the member's current process."""
         urls = self.config.listen_peer_urls
         self.network = self.cluster.switchboard.open(self.name, urls)
         return self.network
@@ -282,7 +282,7 @@ class Cluster:
         return RaftEngine()
 
     def fork(self) -> random.Random:
-        """Give a generator of its own to a part."""
+        """Return a separate random generator for a component."""
         return random.Random(self.rng.getrandbits(64))
 
     def _config(self, name: str, url: str, initial: str, state: str) -> Config:
@@ -313,7 +313,7 @@ class Cluster:
         return host
 
     def initial_cluster(self) -> str:
-        """Give what `--initial-cluster` has to say to one that joins."""
+        """Return the value of `--initial-cluster` for a joining member."""
         return ",".join(f"{host.name}={host.config.listen_peer_urls[0]}" for host in self.wanted)
 
     @property
@@ -356,5 +356,5 @@ class Cluster:
 
 
 def peer_url(number: int) -> str:
-    """Give the address of a machine."""
+    """Return the address of a machine."""
     return f"http://10.0.0.{number}:2380"

@@ -1,4 +1,4 @@
-"""A member's disk: slow, full, failing, and without what was not synced when the power goes."""
+"""A simulated disk that can be slow, full or failing, and loses unsynced data in a crash."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class Disk:
         self._log: DelayedLog | None = None
 
     def draw_id(self) -> int:
-        """Give the id of a new data directory."""
+        """Return the id of a new data directory."""
         return self._rng.getrandbits(62) + 1
 
     def draw_latency(self, syncs: int = 1) -> float:

@@ -1,4 +1,4 @@
-"""Changes that are given up: nothing may begin with them long after their callers were told."""
+"""Checks that an abandoned write is not proposed long after its outcome was reported as unknown."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from tests.simulation.network import Broken
 from tests.simulation.record import Record
 
 LATE_SECONDS = 10.0
-"""How long after its caller was told that the outcome is unknown a change may still be proposed."""
+"""How long a write may still be proposed after its outcome was reported as unknown."""
 
 
 class GivenUp:
-    """Looks at every proposal of every leader.
+    """Checks every leader's proposals for abandoned writes.
 
     Args:
         record: Where broken promises are noted.
@@ -30,7 +30,7 @@ class GivenUp:
         self._moments: dict[tuple[int, int], float] = {}
 
     async def give_up(self, client: Client, body: Put) -> None:
-        """Make a change, and never ask again what became of it."""
+        """Send a write, and never retry it."""
         client_id, sequence = await client.next_request()
         try:
             outcome = await client.link.propose(body, client_id, sequence, 0)
@@ -47,7 +47,7 @@ class GivenUp:
             self._record.counts["changes given up"] += 1
 
     def look(self, proposals: list[Proposal]) -> None:
-        """Look at what is put into a log."""
+        """Check what is appended to a log."""
         now = self._record.now()
         for proposal in proposals:
             acknowledged_at = self._moments.get((proposal.client, proposal.sequence))
@@ -57,7 +57,7 @@ class GivenUp:
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
-        """Look at what is put into the logs of members."""
+        """Check the proposals of all members during the block."""
         note_before = RaftOrder._track_in_flight
 
         def note(order: RaftOrder, proposals: list[Proposal], first: int) -> Any:

@@ -1,4 +1,4 @@
-"""What goes wrong in a run: which faults, how often and how strong is drawn anew for every seed."""
+"""Fault injection. Each seed selects the kinds of faults, their frequency and their severity."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def last_seeds() -> dict[str, int]:
 
 
 def seeds_for(name: str, first: int = 0) -> Iterator[int]:
-    """Give the seeds whose clusters can show a mistake, one of them before all others."""
+    """Return the seeds whose clusters can expose a mutation, with a preferred one first."""
     if first:
         yield first
     sizes = MUTANTS[name].sizes

@@ -1,7 +1,7 @@
-"""Backups that are restored in any order, and lives of one cluster that go on side by side.
+"""Restores backups in any order, and runs the restored clusters concurrently.
 
-A life goes on from a backup, which is the state of any life at any time. Whatever it gives out must
-never have been given out before, and stand above all that was when it began.
+Each restored cluster (a "life") starts from a backup of any earlier one. Every number that it
+issues must be unique, and higher than all numbers that were issued before the restore.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class Life:
         return results[0]
 
     def backup(self) -> MemoryDatabase:
-        """Give its state."""
+        """Return its state."""
         self.databases[0].write(machine_batch(self.machines[0]))
         return _copy(self.databases[0])
 

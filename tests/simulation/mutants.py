@@ -1,7 +1,6 @@
-"""Classic mistakes, applied from outside as mutations: the simulation has to find each of them.
+"""The list of mutations: deliberate bugs that the simulator must detect.
 
-A mutant replaces functions of the product for as long as a run lasts. No switch for it stands
-in the product.
+A mutant patches product functions for one run, so the product needs no test-only switches.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The way between clients and members: slow, and cut when the member dies.
+"""The simulated network between clients and members, with delays and broken connections.
 
-A client's `Link` leads to one member at a time. What it sends may arrive and be answered, may
-arrive and not be answered, or may not arrive; the client only learns that the link broke.
+A client's `Link` connects to one member at a time. Either a request or its response can be lost,
+and the client learns only that the connection broke.
 """
 
 from __future__ import annotations
@@ -212,5 +212,5 @@ class Link:
 
 
 def _context() -> contextvars.Context:
-    """Give a context outside of every life, for what comes back to the client."""
+    """Return a context outside of every life, for what comes back to the client."""
     return contextvars.copy_context()

@@ -1,4 +1,4 @@
-"""Where instances are in the simulation, and what a probe finds there."""
+"""The simulated ports of service instances, and their responses to health probes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The file in which a soak notes the seeds it has played, so that it can go on later."""
+"""Records the seeds that a soak has completed, so that it can be resumed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SOURCES = ("coordinator", "sdk/coordinator_sdk", "tests/simulation")
 
 
 def tree() -> str:
-    """Give a hash of all sources that a run depends on: a seed stands for a run of one tree."""
+    """Return a hash of all sources that a run depends on: a seed stands for a run of one tree."""
     state = blake2b(digest_size=8)
     for folder in SOURCES:
         for path in sorted((ROOT / folder).rglob("*.py")):
@@ -48,7 +48,7 @@ class Progress:
         return seed in self._done
 
     def __iter__(self) -> Iterator[Result]:
-        """Give what came of every seed, in order."""
+        """Return the result of every seed, in order."""
         return iter(sorted(self._done.values(), key=lambda result: result.seed))
 
     def add(self, result: Result) -> None:

@@ -1,6 +1,6 @@
-"""What really happened: every entry that any member stored or applied, and what clients were told.
+"""A run's history: every entry that a member stored or applied, and every response to a client.
 
-The record looks on from outside; nothing in the simulation reads it but the checkers.
+Only the checkers read the history, so it does not influence the simulation.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ MESSAGES_MAX = 300_000
 """Messages between members in one run; a run takes less than a quarter of that."""
 
 CIRCLES_REFUSED_SINCE = 3
-"""The format since which members refuse whoever would close a circle of waiters."""
+"""The first format with deadlock detection."""
 
 
 @dataclass
@@ -55,7 +55,7 @@ class Revision:
 
 @dataclass
 class Acknowledgment:
-    """One acknowledged change: what a client asked for and was told."""
+    """An acknowledged write, with its request and response."""
 
     client: int
     sequence: int
@@ -68,7 +68,7 @@ class Acknowledgment:
 
 @dataclass
 class Record:
-    """The whole run.
+    """The history of a run.
 
     Attributes:
         chains: By index, the hash chain after the entry; equal whoever applies it, and when.
@@ -112,16 +112,16 @@ class Record:
     note: Callable[[str], None] = print
 
     def __post_init__(self) -> None:
-        """Look on."""
+        """Set up the consensus checker."""
         self.consensus = Consensus(self.violate, self.note)
 
     def applied(self, replica: Replica, entry: Entry, what: Applied) -> None:
-        """Take note of an entry that a member has just applied."""
+        """Record an entry that a member has just applied."""
         machine = replica.machine
         self._applied(replica, entry, machine.chain, machine.keyspace.revision, what.events)
 
     def applied_batch(self, replica: Replica, entries: list[Entry], batch: AppliedBatch) -> None:
-        """Take note of entries that a member has just applied at once."""
+        """Record a batch of entries that a member has just applied."""
         if len(entries) > 1:
             kinds = {type(outcome.result) for outcome in batch.outcomes}
             for kind, name in _BATCHES.items():
@@ -171,11 +171,11 @@ class Record:
             self.violate(f"revision {number} was something else before")
 
     def violate(self, text: str) -> None:
-        """Note a broken promise."""
+        """Record the violation of a guarantee."""
         self.violations.append(f"{self.now():.3f}: {text}")
 
     def digest(self) -> str:
-        """Give a hash of everything that happened."""
+        """Return a hash of everything that happened."""
         state = blake2b(digest_size=16)
         for index in sorted(self.chains):
             state.update(self.chains[index])
@@ -196,7 +196,7 @@ _BATCHES = {
 
 
 class _Notes(logging.Handler):
-    """Puts what members log among what people want to see in the end."""
+    """Adds the members' log messages to the run's report."""
 
     def __init__(self, note: Callable[[str], None]) -> None:
         super().__init__(logging.WARNING)
@@ -208,7 +208,7 @@ class _Notes(logging.Handler):
 
 @contextmanager
 def listening(note: Callable[[str], None]) -> Iterator[None]:
-    """Note warnings instead of printing them."""
+    """Record warnings instead of printing them."""
     logger = logging.getLogger("coordinator")
     notes, propagated = _Notes(note), logger.propagate
     logger.addHandler(notes)
@@ -222,7 +222,7 @@ def listening(note: Callable[[str], None]) -> Iterator[None]:
 
 @contextmanager
 def recording(record: Record) -> Iterator[None]:
-    """Look over the shoulder of every replica."""
+    """Record the activity of every replica during the block."""
 
     def applied(replica: Replica, entry: Entry, what: Applied) -> None:
         record.applied(replica, entry, what)

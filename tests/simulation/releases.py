@@ -1,8 +1,8 @@
-"""Members of two releases in one run: some know the first format only, until they are upgraded.
+"""Simulates a mixed-release cluster, in which some members support only format 1 until upgraded.
 
-An older member is today's code that holds itself to what the first release knew: it makes known and
-behaves by format 1, whatever the log says, compares nothing, and stops over a command that came
-later. One command is taken for such a one in these runs: that which removes an instance.
+An older member runs the current code with the first release's restrictions. It advertises and
+applies format 1 regardless of the log, does not compare states, and stops at a newer command. These
+runs treat the command that removes an instance as such a command.
 """
 
 from __future__ import annotations

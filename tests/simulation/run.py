@@ -1,4 +1,4 @@
-"""One run: one seed, one history of faults, one verdict."""
+"""Runs the simulation for one seed, and checks the resulting history."""
 
 from __future__ import annotations
 

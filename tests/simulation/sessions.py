@@ -1,4 +1,4 @@
-"""What clients of every kind do alike: open a session, and use it as long as it lives."""
+"""Session handling for all simulated clients: open a session, and use it until it ends."""
 
 from __future__ import annotations
 

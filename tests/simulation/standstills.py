@@ -1,7 +1,7 @@
-"""Members that stand still again and again while clients keep their sessions alive.
+"""Pauses members repeatedly while clients renew their sessions.
 
-Whole members in virtual time. Whoever renews as often as it should, and turns to another member
-when one is silent, loses no session; whoever has gone loses it in the end.
+The scenario runs complete members in virtual time. A client that renews on time, and fails over
+from a silent member, must keep its session. An abandoned session must eventually expire.
 """
 
 from __future__ import annotations
@@ -89,5 +89,5 @@ class Standstills(Run):
 
 
 def seeds(size: int) -> itertools.filterfalse[int]:
-    """Give the seeds whose clusters have that many members."""
+    """Return the seeds whose clusters have that many members."""
     return itertools.filterfalse(lambda seed: size_of(seed) != size, itertools.count(1))

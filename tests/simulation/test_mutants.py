@@ -1,4 +1,4 @@
-"""The simulation detects classic mistakes that are applied from outside as mutations."""
+"""The simulator detects each mutation."""
 
 import inspect
 import itertools

@@ -1,4 +1,4 @@
-"""What clients do while faults happen around them."""
+"""The clients' workload during fault injection."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class Workload:
         self.given_up = GivenUp(self.record)
 
     def fresh_value(self) -> bytes:
-        """Give a value that is written once in the whole run."""
+        """Return a value that is written once in the whole run."""
         self.values += 1
         return b"v%d" % self.values + b"." * self.rng.choice((0, 10, 300))
 

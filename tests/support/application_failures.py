@@ -1,4 +1,4 @@
-"""Programs that fail in all the ways that findings name, at once and with default settings."""
+"""Programs that cause every kind of application finding at once, with default settings."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ class Machine(SystemEnvironment):
 
 
 class Together:
-    """The members.
+    """An in-process cluster.
 
     Attributes:
         members: By name.
@@ -54,16 +54,16 @@ class Together:
         self.members = members
 
     def leader(self) -> str:
-        """Return the name of the member that leads, empty if there is none."""
+        """Return the leader's name, or an empty string if there is no leader."""
         leading = [n for n, one in self.members.items() if one.node.replica.is_leader]
         return leading[0] if len(leading) == 1 else ""
 
     def follower(self) -> str:
-        """Return the name of a member that does not lead."""
+        """Return the name of a follower."""
         return next(name for name in NAMES if name != self.leader())
 
     def cut_off(self, name: str) -> None:
-        """Let nothing pass between a member and the others."""
+        """Partition a member from the others."""
         for other in NAMES:
             if other != name:
                 self.switchboard.cut(name, other)
@@ -75,7 +75,7 @@ class Together:
 
 
 async def guard(members: Iterable[Running]) -> list[Guarded]:
-    """Turn authentication on; return each member with root's login."""
+    """Enable authentication, and return each member with root's login."""
     members = list(members)
     initialized = await members[0].request("POST", "/v1/auth/init", {"password": PASSWORD})
     assert initialized.status == 200, initialized.body

@@ -85,7 +85,7 @@ class Ctl:
     started: list[Running] = field(default_factory=list)
 
     def command(self, *args: str) -> list[str]:
-        """What a shell would run, for tests that need more of it than `run` and `start` give."""
+        """Return the command line, for tests that need more control than `run` and `start`."""
         return [sys.executable, "-m", "coordinator.cli.coordctl", *args]
 
     def run(
@@ -126,7 +126,7 @@ class Ctl:
         return running
 
     def end(self) -> None:
-        """End everything that still runs."""
+        """Stop all background processes."""
         for running in self.started:
             running.send(signal.SIGKILL)
             running.ends()

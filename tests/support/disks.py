@@ -11,7 +11,7 @@ FILL_CHUNK = 1 << 20
 
 
 def mount(folder: Path) -> None:
-    """Put a small file system there."""
+    """Mount a small file system at a folder."""
     done = subprocess.run(
         ["mount", "-t", "tmpfs", "-o", "size=400m,mode=0700", "none", str(folder)],
         check=False,
@@ -27,7 +27,7 @@ def unmount(folder: Path) -> None:
 
 
 def fill(path: Path) -> None:
-    """Fill the disk that a file lies on."""
+    """Fill the file system that contains a file."""
     with path.open("wb", buffering=0) as file:
         for size in (FILL_CHUNK, 4096, 1):
             try:

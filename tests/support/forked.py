@@ -1,8 +1,9 @@
-"""Processes of coordctl and of the server at little cost: one that has loaded them forks for each.
+"""Starts coordctl and servers quickly, by forking a process that has already imported them.
 
-A separate process forks, ``python -m tests.support.forked PROGRAM``, because the test process has
-threads. That process gets a socket as its standard input, over which five files come for each run:
-the standard input, output and error of the run, its arguments, and where its id and exit code go.
+The test process has threads, so a separate fork server does this: ``python -m tests.support.forked
+PROGRAM``. Its standard input is a socket, on which it receives five file descriptors for each
+child. Three are the standard streams, one has the arguments, and one is for reporting the process
+ID and the exit code.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from tests.support.slow_site import sitecustomize
 
 SERVER = [sys.executable, "-m", "coordinator"]
 RELEASED = [sys.executable, "-P", "-m", "coordinator"]
-"""A server of other packages than today's, which ``PYTHONPATH`` names."""
+"""The command for an earlier release's server, whose packages are on ``PYTHONPATH``."""
 
 
 @cache
@@ -59,7 +60,7 @@ def forget_forkers() -> None:
 
 
 class Forked:
-    """A process that runs, with as much of `subprocess.Popen` as tests use.
+    """A forked process, with the parts of the `subprocess.Popen` interface that tests use.
 
     Attributes:
         pid: The process id.
@@ -93,13 +94,13 @@ class Forked:
         return int(line)
 
     def poll(self) -> int | None:
-        """Give its exit code, or the number of its signal, negative; `None` while it runs."""
+        """Return the exit code, the negated signal number, or `None` if it is still running."""
         with contextlib.suppress(subprocess.TimeoutExpired):
             return self.wait(0)
         return None
 
     def wait(self, timeout: float | None = None) -> int:
-        """Wait for its end; gives what `poll` gives."""
+        """Wait until the process exits, and return the result of `poll`."""
         if self._status is None:
             ready = select.poll()
             ready.register(self._news, select.POLLIN)
@@ -110,7 +111,7 @@ class Forked:
         return self._status
 
     def wait_unless_closed(self, asker: socket.socket) -> None:
-        """Wait for its end, and kill it if whoever has asked for it is killed."""
+        """Wait until the process exits, and kill it if the requesting process is killed."""
         ready = select.poll()
         ready.register(self._news, select.POLLIN)
         ready.register(asker, 0)
@@ -129,12 +130,12 @@ class Forked:
 
 
 class ForkedProcess(Forked):
-    """A coordctl that runs.
+    """A forked coordctl process.
 
     Attributes:
-        stdin: What it reads.
-        stdout: What it prints.
-        stderr: What it complains about.
+        stdin: Its standard input.
+        stdout: Its standard output.
+        stderr: Its standard error.
     """
 
     def __init__(self, args: Sequence[str], environment: Mapping[str, str]) -> None:
@@ -165,14 +166,14 @@ if status >= 0:
 signal.signal(-status, signal.SIG_DFL)
 os.kill(os.getpid(), -status)
 """
-"""Stands for a run: hands it files, arguments and signals, and ends as it does."""
+"""A wrapper that forwards its streams, arguments and signals to a child, and exits like it."""
 
 
 class _Run(socketserver.BaseRequestHandler):
-    """A run that a process of `SCRIPT` stands for."""
+    """Handles the request of one `SCRIPT` process."""
 
     def handle(self) -> None:
-        """Fork for it; tell its id, and then how it has ended."""
+        """Fork a child, and report its process ID and then its exit code."""
         _, files, _, _ = socket.recv_fds(self.request, 1, 3)
         with self.request.makefile() as asked:
             args, environment, folder = json.load(asked)
@@ -187,7 +188,7 @@ class _Run(socketserver.BaseRequestHandler):
 
 @contextlib.contextmanager
 def coordctl_file(folder: Path) -> Iterator[Path]:
-    """Give a coordctl for those who start programs by their files, again and again."""
+    """Provide a fast coordctl executable, for tests that start it repeatedly by its path."""
     address = str(folder / "runs")
     program = folder / "coordctl"
     program.write_text(SCRIPT.format(python=sys.executable, address=address))
@@ -206,8 +207,7 @@ _launch: Any = getattr(CoordinatorProcess, "_launch", None)  # Early releases ha
 
 
 def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) -> Any:
-    """Start a server as `CoordinatorProcess` does, forked if it runs today's program as it is, or
-    that of a release."""
+    """Start a server for `CoordinatorProcess`; fork it if it is unmodified or a released one."""
     program = RELEASED if command[:4] == RELEASED else SERVER
     path = member.environment.get("PYTHONPATH", "")
     packages = path if program is RELEASED else ""
@@ -226,7 +226,7 @@ def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) ->
 
 
 def _serve(forker: socket.socket) -> None:
-    """Fork for every run that is asked for; only what was forked returns, to run."""
+    """Fork a child for each request. Only the children return."""
     news: dict[int, int] = {}
     exit_reader, exit_writer = socket.socketpair()
     exit_writer.setblocking(False)
@@ -261,7 +261,7 @@ def _serve(forker: socket.socket) -> None:
 
 
 def _report_exits(news: dict[int, int]) -> None:
-    """Tell the exit code of each run that has ended to whoever asked for it."""
+    """Report the exit code of each finished child to its requester."""
     while news:
         child, status = os.waitpid(-1, os.WNOHANG)
         if child == 0:
@@ -273,7 +273,7 @@ def _report_exits(news: dict[int, int]) -> None:
 
 
 def _prepare(files: list[int]) -> None:
-    """Become what a shell would have started."""
+    """Set up the child as if a shell had started it."""
     with open(files.pop()) as request:
         args, environment, folder = json.load(request)
     for number, file in enumerate(files):
@@ -289,7 +289,7 @@ def _prepare(files: list[int]) -> None:
 
 
 def _end(code: int) -> NoReturn:
-    """End as Python does, but leave what was there before the run to the system."""
+    """Exit as Python does, but without finalizing the objects inherited from the fork server."""
     threading._shutdown()  # type: ignore[attr-defined]
     atexit._run_exitfuncs()
     gc.collect()
@@ -299,7 +299,7 @@ def _end(code: int) -> NoReturn:
 
 
 def _load_server() -> Callable[[], int]:
-    """Load the server, and have one serve for a moment: what it describes to itself stays."""
+    """Import the server and run it briefly, so that children inherit warm caches."""
     import uvloop  # noqa: F401
 
     import coordinator.app  # noqa: F401

@@ -28,7 +28,7 @@ from tests.support.waiting import until
 
 
 class Running:
-    """A member that serves.
+    """A running in-process member.
 
     Attributes:
         port: The member's first client port on 127.0.0.1.
@@ -69,9 +69,9 @@ class Running:
         return [("authorization", f"Bearer {self.token}")] if self.token else []
 
     async def quiet_index(self) -> int:
-        """Log the goodbyes of earlier clients now, and return the index of the last entry.
+        """Commit the disconnections of earlier clients now, and return the last log index.
 
-        Otherwise their entry would follow seconds later, between a test's two looks at the log.
+        Otherwise, that entry would be appended seconds later, while a test compares log indexes.
         """
         clients = self.node.connected_clients
         await until(lambda: not clients._is_reporting)
@@ -83,7 +83,7 @@ class Running:
 
     @contextlib.asynccontextmanager
     async def raw(self) -> AsyncIterator[Raw]:
-        """Open a bare connection."""
+        """Open a raw TCP connection."""
         reader, writer = await asyncio.open_connection(
             "127.0.0.1", self.port, ssl=production.context()
         )
@@ -109,7 +109,7 @@ class Running:
     async def web_socket(
         self, codec: Codec = MSGPACK, *, greet: bool = True, **options: Any
     ) -> AsyncIterator[Socket]:
-        """Open a WebSocket and greet."""
+        """Open a WebSocket, and send the greeting."""
         url = f"{self.url.replace('http', 'ws')}/v1/ws"
         options.setdefault("ssl", production.context())
         options.setdefault("additional_headers", self._credential())

@@ -63,7 +63,7 @@ class Monitored:
         return int((await self.call(SessionOpen(DAY_MS, 0, "worker.py", "host-7", 42))).session)
 
     async def wait(self, seconds: int, step: int = 1) -> None:
-        """Let time pass, with a tick after each step."""
+        """Advance the clock, with a tick after each step."""
         for _ in range(seconds // step):
             await self.node.pass_time(1000 * step, ())
 

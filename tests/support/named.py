@@ -1,4 +1,4 @@
-"""A bare client of the named WebSocket subprotocol."""
+"""A minimal client of the named WebSocket subprotocol."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
 
 
 class NamedSocket:
-    """Sends requests, and keeps the messages that nobody has asked for yet."""
+    """Sends requests, and buffers incoming messages until the test reads them."""
 
     def __init__(self, inner: ClientConnection) -> None:
         self.inner = inner

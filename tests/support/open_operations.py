@@ -10,4 +10,4 @@ ANYBODY = {
     "auth.reauthenticate",
     "auth.whoami",
 }
-"""What is open to somebody who has not proved to be a user."""
+"""The operations that an unauthenticated caller may use."""

@@ -1,4 +1,4 @@
-"""A cluster of real processes for a test of faults, with its logs at hand if that fails."""
+"""Clusters of real processes for fault tests. Their logs are shown if a test fails."""
 
 from __future__ import annotations
 

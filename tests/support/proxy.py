@@ -1,8 +1,8 @@
 """Links between members that can be cut: a proxy in front of every member's peer port.
 
-Members advertise the address of their proxy, so every byte between two of them passes here. Who
-dials is read from its hello, which is the first thing on every connection. A cut is silent, as a
-network's is: bytes stop in one direction or both without any error, and resume when it heals.
+Each member advertises its proxy's address, so all peer traffic passes through the proxies. The
+hello message that starts each connection identifies the dialing member. A cut behaves like a
+network partition: data stops in one or both directions without an error, and resumes afterward.
 Under the production profile, the proxy terminates TLS on both sides, so that it can read the hello.
 """
 
@@ -23,7 +23,7 @@ from tests.support import production
 from tests.support.listeners import close_listener
 
 TOKEN = "coordinator"
-"""The cluster token that a member has unless it is told another."""
+"""The default cluster token."""
 CHUNK = 65_536
 FRAME_BYTES_MAX = 16 << 20
 
@@ -53,7 +53,7 @@ class Network:
     # ------------------------------------------------------------ set up
 
     def advertise(self, listens: str) -> str:
-        """Give the address under which the others reach a member: that of its proxy."""
+        """Return the address of a member's proxy, for the member to advertise."""
         proxy = socket.socket()
         proxy.setblocking(False)
         proxy.bind(("127.0.0.1", 0))
@@ -61,7 +61,7 @@ class Network:
         return production.url(proxy.getsockname()[1])
 
     def between(self, cluster: ClusterProcess) -> Network:
-        """Say whose links these are."""
+        """Attach the network to a cluster."""
         self._members = [member.name for member in cluster.members]
         text = ",".join(f"{one.name}={one.peer_url}" for one in cluster.members)
         ids = InitialCluster.parse(text, TOKEN).member_ids
@@ -87,11 +87,11 @@ class Network:
     # ------------------------------------------------------------ faults
 
     def cut(self, source: str, target: str) -> None:
-        """Let nothing through from one member to another; the other way it still goes."""
+        """Block the traffic from one member to another, in that direction only."""
         self._cuts.add((source, target))
 
     def isolate(self, name: str, others: Iterable[str] = ()) -> None:
-        """Cut a member off from others, in both directions; from all unless given."""
+        """Partition a member from the given members, or by default from all others."""
         for other in others or self._members:
             if other != name:
                 self.cut(name, other)
@@ -105,13 +105,13 @@ class Network:
                 writer.transport.abort()
 
     def reset(self, one: str, other: str) -> None:
-        """Break the connections between two members; they may be made anew."""
+        """Reset the connections between two members, which can then reconnect."""
         for pair in ((one, other), (other, one)):
             for writer in self._writers.pop(pair, []):
                 writer.transport.abort()
 
     def heal(self) -> None:
-        """Let everything through again."""
+        """Remove all partitions."""
         self._cuts.clear()
         self._not_dialing.clear()
         changed, self._changed = self._changed, asyncio.Event()
@@ -169,7 +169,7 @@ class Network:
             inner_writer.close()
 
     async def _greeting(self, reader: asyncio.StreamReader) -> tuple[bytes, str]:
-        """Read up to the hello; gives what was read and the name of the one who says it."""
+        """Read through the hello message, and return the bytes read and the sender's name."""
         frames, start = FrameReader(FRAME_BYTES_MAX), b""
         while True:
             data = await reader.read(CHUNK)

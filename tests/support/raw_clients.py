@@ -17,7 +17,7 @@ from coordinator_sdk.protocol.frames import Closing, Failure, Header, Item, Resu
 
 
 class Answer:
-    """An HTTP answer."""
+    """An HTTP response."""
 
     def __init__(self, status: int, headers: dict[str, str], body: bytes) -> None:
         self.status = status
@@ -69,7 +69,7 @@ class Raw:
         return await self.answer(method)
 
     async def answer(self, method: str = "GET") -> Answer:
-        """Read one answer."""
+        """Read one response."""
         head = await self.reader.readuntil(b"\r\n\r\n")
         lines = head.decode("latin-1").split("\r\n")
         status = int(lines[0].split()[1])
@@ -90,7 +90,7 @@ class Raw:
 
 
 class Socket:
-    """A WebSocket that speaks frames."""
+    """A WebSocket client that sends and receives protocol frames."""
 
     def __init__(self, inner: ClientConnection, codec: Codec) -> None:
         self.inner = inner
@@ -146,7 +146,7 @@ class Socket:
         return self.codec.decode_value(item.item, kind)
 
     async def closed(self) -> tuple[int | None, Closing | None]:
-        """Wait for the end; return the close code, and the notice if there was one."""
+        """Wait until the connection closes; return the close code, and any notice."""
         notice = None
         with contextlib.suppress(Exception):
             while True:

@@ -14,7 +14,7 @@ from coordinator_sdk.protocol.publishing import MessageDraft
 
 
 def body_of(kind: type[Any]) -> Any:
-    """Make a request that is right in itself."""
+    """Build a request that passes validation."""
     own: dict[str, Any] = {
         "cluster.blame": {"key": b"k"},
         "cluster.grants": {"domain": "locks"},

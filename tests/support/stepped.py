@@ -1,7 +1,7 @@
-"""One whole member, driven by hand: consensus, state machine, a disk in memory, virtual time.
+"""A complete member that a test drives step by step, with an in-memory disk and virtual time.
 
-Nothing happens unless a test asks for it: `settle` lets turns pass until nothing is left to do,
-`advance` lets time pass, `save` lets the write-behind write, `crash` cuts the power.
+The member acts only when the test calls it. `settle` runs loop iterations until it is idle,
+`advance` moves the clock, `save` flushes the state database, and `crash` simulates a power failure.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Answer:
 
     @property
     def outcome(self) -> Outcome:
-        """The one answer."""
+        """The only outcome that was received."""
         assert len(self.outcomes) == 1, self.outcomes
         return self.outcomes[0]
 
@@ -75,7 +75,7 @@ class Answer:
 
 
 class SteppedMember:
-    """A group of one.
+    """A single-member cluster.
 
     Args:
         domains: The domains whose commands it applies.
@@ -103,7 +103,7 @@ class SteppedMember:
             self.start()
 
     def start(self, *, campaigns: bool = True) -> None:
-        """Begin to run on what the disk holds."""
+        """Start the member from the contents of its disk."""
         self.runs += 1
         self.failure: StorageError | None = None
         self.faults: list[Exception] = []
@@ -148,7 +148,7 @@ class SteppedMember:
     # ------------------------------------------------------------ time and turns
 
     def turn(self) -> None:
-        """Let one turn pass: propose what is queued, make it durable; apply nothing."""
+        """Run one iteration: propose and persist the queued commands, without applying them."""
         for append in self.replica.turn().appends:
             self._write(append)
         self.log.sync()
@@ -164,7 +164,7 @@ class SteppedMember:
         self.log.submit(LogBatch(install, append.entries, append.hard_state), written)
 
     def settle(self) -> None:
-        """Let turns pass until nothing is left to do."""
+        """Run iterations until the member is idle."""
         while True:
             self.turn()
             if self.failure or not (self.replica.has_committed or self.replica.order.has_work):
@@ -183,7 +183,7 @@ class SteppedMember:
         assert self.machine.index == index
 
     def advance(self, ms: int, *, settles: bool = True) -> None:
-        """Let time pass in ticks."""
+        """Advance the clock, one tick at a time."""
         end = self.now_ms + ms
         while self.now_ms < end:
             step = min(TICK_MS, end - self.now_ms)
@@ -220,7 +220,7 @@ class SteppedMember:
         return error
 
     def register(self, client: int, **who: Any) -> int:
-        """Make a client known."""
+        """Register a client."""
         self.execute(ClientRegister(client), **who)
         return client
 
@@ -242,7 +242,7 @@ class SteppedMember:
     # ------------------------------------------------------------ disks
 
     def save(self) -> None:
-        """Let the state database catch up."""
+        """Flush pending changes to the state database."""
         self.store.apply(machine_batch(self.machine))
 
     def restart(self, *, saves: bool = False) -> None:
@@ -257,7 +257,7 @@ class SteppedMember:
         self.log.close()
 
     def crash(self, keep_bytes: int = 0) -> None:
-        """Cut the power; `start` comes next."""
+        """Simulate a power failure. Call `start` to restart the member."""
         self.files.crash(keep_bytes)
         self.database.crash()
 

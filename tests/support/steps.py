@@ -1,4 +1,4 @@
-"""Counts the work of a function, alike on every machine."""
+"""Measures a function's cost in executed lines, which does not depend on the machine."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 
 def steps_of(work: Callable[[], Any]) -> int:
-    """Give how many lines of code a call runs, without those of what looks on at the collector."""
+    """Return the number of lines that a call executes, with garbage collection disabled."""
     steps = 0
 
     def trace(frame: FrameType, event: str, _: object) -> Any:

@@ -31,13 +31,13 @@ class Guarded:
     async def request(
         self, method: str, target: str, body: Any = b"", *, token: str | None = None, **more: Any
     ) -> Answer:
-        """Make a request as root, or with another token; an empty one is none."""
+        """Make a request as root, or with another token; an empty token makes it anonymous."""
         token = self.root if token is None else token
         headers = [("authorization", f"Bearer {token}")] if token else []
         return await self.member.request(method, target, body, [*headers, *more.get("headers", ())])
 
     async def add_user(self, user: str, *rights: dict[str, Any], **fields: Any) -> None:
-        """Add a user with a role of the same name that allows something."""
+        """Add a user, and a role of the same name with the given permissions."""
         body = {"user": user, "password": PASSWORD} | fields
         assert (await self.request("POST", "/v1/users", body)).status == 201
         assert (await self.request("POST", "/v1/roles", {"role": user})).status == 201
@@ -68,7 +68,7 @@ class Guarded:
 
 @contextlib.asynccontextmanager
 async def guarded(folder: Path, **settings: Any) -> AsyncIterator[Guarded]:
-    """Run a member, make root and turn authentication on."""
+    """Run a member, create the root user and enable authentication."""
     settings.setdefault("password_cost", COST)
     async with running(folder, **settings) as member:
         initialized = await member.request("POST", "/v1/auth/init", {"password": PASSWORD})
@@ -79,11 +79,11 @@ async def guarded(folder: Path, **settings: Any) -> AsyncIterator[Guarded]:
 
 
 KEYS = {"key": {"access": "readwrite", "key": "app/", "range_end": "app0"}}
-"""The right to everything that begins with ``app/``."""
+"""A permission for all keys with the prefix ``app/``."""
 
 
 def later(member: Any, ms: int) -> None:
-    """Let time pass for tokens."""
+    """Advance the clock by which tokens expire."""
     credentials = member.serving.authenticator.credentials
     clock_ms = credentials._clock_ms
     credentials._clock_ms = lambda: clock_ms() + ms

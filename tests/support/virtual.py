@@ -1,4 +1,4 @@
-"""Whole members in virtual time, on the simulator's machines: nothing waits for anything real."""
+"""Complete members on the simulator's machines, in virtual time and without real I/O."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from tests.support.waiting import until
 
 STEP_SECONDS = 0.05
 LIMIT_SECONDS = 120.0
-"""Virtual seconds after which something that has not happened never will."""
+"""The timeout for a condition, in virtual seconds."""
 
 
 class VirtualCluster:
-    """Some members that run, and have a leader.
+    """A running cluster that has a leader.
 
     Attributes:
         cluster: The members' machines, and the network between them.
@@ -35,25 +35,25 @@ class VirtualCluster:
         return self.cluster.hosts
 
     def node(self, number: int) -> Node:
-        """Give the member on a machine, from 0 on."""
+        """Return the member with this zero-based index."""
         node = self.hosts[number].node
         assert node is not None, f"{self.hosts[number].name} is down"
         return node
 
     def leader(self) -> Node:
-        """Give the member that leads."""
+        """Return the leader."""
         leading = self.cluster.leader
         assert leading is not None
         assert leading.node is not None
         return leading.node
 
     def followers(self) -> list[Node]:
-        """Give the other members."""
+        """Return the followers."""
         nodes = [host.node for host in self.hosts if host.node is not None]
         return [node for node in nodes if node is not self.leader()]
 
     async def until(self, holds: Callable[[], Any]) -> None:
-        """Wait until something holds."""
+        """Wait until a condition holds."""
         await until(holds, interval=STEP_SECONDS, deadline=LIMIT_SECONDS)
 
     async def start(self, format: int = FORMAT) -> None:
@@ -70,7 +70,7 @@ Scene = Callable[[VirtualCluster], Coroutine[Any, Any, None]]
 
 
 def play(scene: Scene, size: int = 3, format: int = FORMAT) -> None:
-    """Start some members, and run a scene with them; an older format needs `two_releases`."""
+    """Start a cluster, and run a scenario on it; an older format needs `two_releases`."""
     loop = VirtualLoop()
     asyncio.set_event_loop(loop)
     cluster = Cluster(loop, random.Random(7), size)

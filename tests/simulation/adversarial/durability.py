@@ -1,4 +1,4 @@
-"""Checks that whatever a core takes for durable would be read back after a power cut."""
+"""Checks that everything that a Raft core considers durable would survive a power failure."""
 
 from __future__ import annotations
 

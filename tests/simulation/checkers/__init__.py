@@ -1,4 +1,4 @@
-"""The promises, each as a function from what happened to a list of complaints."""
+"""The checkers of the guarantees. Each takes a run's history, and returns its violations."""
 
 from __future__ import annotations
 

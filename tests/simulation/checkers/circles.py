@@ -1,4 +1,4 @@
-"""Whoever closes a circle of waiters is refused, nobody else, and a wait leaves nothing behind."""
+"""Checks that exactly the requests that would deadlock are refused, and waits leak no records."""
 
 from __future__ import annotations
 

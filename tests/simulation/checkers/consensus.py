@@ -1,6 +1,6 @@
-"""Leaders and logs: one leader per term, matching logs, and leaders that lack nothing committed.
+"""Checks Raft's election safety, log matching and leader completeness.
 
-These are followed while the run goes on: what a log held is gone later.
+These checks run during the simulation, because log entries are discarded later.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A group has a message in one place, until somebody acknowledges it, and then never again."""
+"""Checks that a group tracks each message in one place, and never redelivers acknowledged ones."""
 
 from __future__ import annotations
 

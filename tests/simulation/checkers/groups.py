@@ -1,4 +1,4 @@
-"""Ranks have no gap and one owner, and a barrier passes only when every member has arrived."""
+"""Checks that ranks are contiguous and unique, and that barriers wait for all participants."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Only who was asked to leave is replaced, and who is to follow is the next."""
+"""Checks that a hand-over replaces only the requested holder, and with the chosen successor."""
 
 from __future__ import annotations
 

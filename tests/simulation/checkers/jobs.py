@@ -1,4 +1,4 @@
-"""One run of a job at a time; only the live one leaves an outcome; nothing is done twice."""
+"""Checks that a job has one run at a time, completes once, and takes no stale run's outcome."""
 
 from __future__ import annotations
 

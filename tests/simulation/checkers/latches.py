@@ -1,4 +1,4 @@
-"""A latch opens when all have arrived, not before, and nobody who waits misses it."""
+"""Checks that a latch opens exactly when all have arrived, and that no waiter misses it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No session ends early, and none is revived."""
+"""Checks that no session expires early, or is revived after it has ended."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TOLERANCE_SECONDS = 0.002
 
 
 def live_sessions(record: Record) -> set[bytes]:
-    """Give the keys of the sessions that the history has begun and not ended."""
+    """Return the keys of the sessions that the history has begun and not ended."""
     alive: set[bytes] = set()
     first, end = records.every()
     for revision in record.revisions:

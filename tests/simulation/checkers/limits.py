@@ -1,6 +1,6 @@
-"""All clients together use no more of a rate limit than its burst, and what comes back in time.
+"""Checks that the total use of a rate limit never exceeds its burst plus its refills.
 
-That nobody is overtaken, and that batches are counted well, is seen where permits are.
+The semaphore checker covers the queue order and the accounting of batches.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Held by one alone or shared, or several at once; the order of the queue; guards that hold."""
+"""Checks mutual exclusion, queue order and fencing for exclusive locks, shared locks and sets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A probe changes the status of the place that was probed, and overrules nobody."""
+"""Checks that a probe's result applies only to the probed address, and overrides no status."""
 
 from __future__ import annotations
 

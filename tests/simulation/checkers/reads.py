@@ -1,4 +1,4 @@
-"""Reads are linearizable, and the end of the run is what the history leads to."""
+"""Checks that reads are linearizable, and that the final state matches the history."""
 
 from __future__ import annotations
 

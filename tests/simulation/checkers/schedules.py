@@ -1,4 +1,4 @@
-"""A planned time has one run, which begins no more often than it may; one worker runs at a time.
+"""Checks that each planned time has one run, with limited attempts and one worker at a time.
 
 After every revision, each planned time that has come has a record or is counted as missed.
 """

@@ -1,6 +1,6 @@
-"""Permits never exceed the limit, nobody is overtaken, and whatever is given back is free again.
+"""Checks that permits stay within the limit, are granted in order, and are freed on release.
 
-So it is with the units of a rate limit, whose records are the same.
+This also covers the units of rate limits, which use the same records.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Messages: numbered without gaps, each acknowledged one there, none there twice."""
+"""Checks that sequence numbers have no gaps, and that acknowledged messages are stored once."""
 
 from __future__ import annotations
 

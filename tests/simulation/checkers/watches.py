@@ -1,4 +1,4 @@
-"""A watch tells the whole history, each event once and in order, or says what it missed."""
+"""Checks that a watch delivers every event once and in order, or reports the gap."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Acknowledged writes survive, and happen once."""
+"""Checks that acknowledged writes are durable, and applied exactly once."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What the simulated clients of each domain do."""
+"""The simulated clients' workloads for each domain."""

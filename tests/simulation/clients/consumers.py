@@ -1,4 +1,4 @@
-"""Clients that share messages: they take them, stand still, give them back, and settle them."""
+"""Consumers that take messages, stall, and then release or settle them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that run jobs: each job once, by whoever comes first, or takes over."""
+"""Clients that compete to run each job once, and take over abandoned runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that take several locks at once, beside others who take one of them."""
+"""Clients that acquire lock sets, and compete with clients that acquire single locks."""
 
 from __future__ import annotations
 

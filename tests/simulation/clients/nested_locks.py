@@ -1,4 +1,4 @@
-"""Clients that take one lock inside the other, in any order, and wait for ever."""
+"""Clients that acquire nested locks in random order and without a timeout, to cause deadlocks."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def _take_some(work: Workload, client: Client, session: Session) -> None:
 
 
 def _place(guard: Guard) -> tuple[str, str, int, str]:
-    """Give what names a lock and its owner."""
+    """Return what names a lock and its owner."""
     return guard.namespace, guard.name, guard.session, guard.owner
 
 

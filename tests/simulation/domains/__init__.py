@@ -1,6 +1,6 @@
-"""What the simulation does with domains that have a file here, and what it expects of them.
+"""Pluggable workloads and checkers, with one module for each domain or feature.
 
-`make new-domain` writes one. Each has a `DOMAIN`, which says all that the simulation has to know.
+`make new-domain` generates such a module. Its `DOMAIN` describes it to the simulator.
 """
 
 from __future__ import annotations
@@ -40,6 +40,6 @@ class SimulatedDomain:
 
 @cache
 def simulated_domains() -> dict[str, SimulatedDomain]:
-    """Give those that have a file here, by their names."""
+    """Return the domains of this package, by name."""
     names = sorted(module.name for module in iter_modules(__path__))
     return {name: import_module(f"{__name__}.{name}").DOMAIN for name in names}

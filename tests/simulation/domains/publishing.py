@@ -1,4 +1,4 @@
-"""Clients that publish with ids, behind what they know, for later and several messages at once."""
+"""Clients that use deduplicated, conditional, delayed and batched publishing."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ def check_publishing(record: Record) -> list[str]:
 
 
 def _messages_of(revision: Revision) -> dict[tuple[str, bytes], tuple[int, model.MessageRecord]]:
-    """Give the messages of a revision by topic and payload, with their sequences."""
+    """Return the messages of a revision by topic and payload, with their sequences."""
     messages = {}
     for space, event in revision.events:
         parts = systemkey.unpack(event.kv.key) if space == SYSTEM else ()
@@ -148,7 +148,7 @@ def _messages_of(revision: Revision) -> dict[tuple[str, bytes], tuple[int, model
 
 
 def _planned_of(revision: Revision) -> dict[tuple[str, str], records.PlannedRecord | None]:
-    """Give what a revision did to planned messages, by topic and id; None for those that went."""
+    """Return what a revision did to planned messages, by topic and id; None for those that went."""
     changes = {}
     for space, event in revision.events:
         parts = systemkey.unpack(event.kv.key) if space == SYSTEM else ()

@@ -1,4 +1,4 @@
-"""A consumer group that begins anew again and again: each time it has a message once."""
+"""A consumer group that is rewound repeatedly, and must get each message once per rewind."""
 
 from __future__ import annotations
 

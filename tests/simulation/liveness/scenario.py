@@ -1,4 +1,4 @@
-"""What happens in one seed of the liveness mode."""
+"""The scenario that a seed selects in the liveness mode."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Mistakes to plant: each function makes a wrong function from the right one."""
+"""The mutations. Each takes a product function, and returns a faulty version of it."""

@@ -1,4 +1,4 @@
-"""Mistakes between the Raft core, its callers and the disk, which only rare schedules expose."""
+"""Mutations between the Raft core, its callers and the disk, which only rare schedules expose."""
 
 from __future__ import annotations
 

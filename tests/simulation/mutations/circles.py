@@ -1,4 +1,4 @@
-"""Mistakes in the search for circles of waiters."""
+"""Mutations of deadlock detection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes where releases meet, and where states are compared."""
+"""Mutations of mixed-release operation and divergence detection."""
 
 from __future__ import annotations
 

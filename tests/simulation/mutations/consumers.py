@@ -1,4 +1,4 @@
-"""Mistakes in consumer groups."""
+"""Mutations of consumer groups."""
 
 from __future__ import annotations
 

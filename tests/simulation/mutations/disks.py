@@ -1,4 +1,4 @@
-"""Mistakes in what is made durable, and when."""
+"""Mutations that break durability."""
 
 from __future__ import annotations
 

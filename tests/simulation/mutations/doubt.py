@@ -1,4 +1,4 @@
-"""Mistakes with changes that are in doubt for long."""
+"""Mutations that affect writes whose outcome stays unknown for a long time."""
 
 from __future__ import annotations
 

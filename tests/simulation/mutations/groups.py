@@ -1,4 +1,4 @@
-"""Mistakes in groups."""
+"""Mutations of groups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes in planned hand-over."""
+"""Mutations of planned hand-overs."""
 
 from __future__ import annotations
 

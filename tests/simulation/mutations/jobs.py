@@ -1,4 +1,4 @@
-"""Mistakes in jobs that run once."""
+"""Mutations of jobs."""
 
 from __future__ import annotations
 

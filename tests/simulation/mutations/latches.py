@@ -1,4 +1,4 @@
-"""Mistakes in latches."""
+"""Mutations of latches."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes in what comes back of a rate limit."""
+"""Mutations of the refilling of rate limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes that lose no data, but keep a healthy majority from serving."""
+"""Mutations that lose no data, but keep a healthy majority from serving."""
 
 from __future__ import annotations
 

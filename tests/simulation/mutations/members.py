@@ -1,4 +1,4 @@
-"""Mistakes between members: forwarding, renewals, snapshots, who is who."""
+"""Mutations of forwarding, renewals, snapshot transfers and member identity."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes in the counting and the order of permits."""
+"""Mutations of the counting and ordering of permits."""
 
 from __future__ import annotations
 

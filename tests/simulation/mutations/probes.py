@@ -1,4 +1,4 @@
-"""Mistakes in probes."""
+"""Mutations of health probes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes in reads and watches."""
+"""Mutations of reads and watches."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes with schedules."""
+"""Mutations of schedules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes of replicas on a log that another system keeps."""
+"""Mutations of replicas on a shared log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes in letting several share a lock."""
+"""Mutations of shared locks."""
 
 from __future__ import annotations
 

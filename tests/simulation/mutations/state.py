@@ -1,4 +1,4 @@
-"""Mistakes in the state machine: requests, locks, guards, leases."""
+"""Mutations of the state machine's requests, locks, guards and leases."""
 
 from __future__ import annotations
 

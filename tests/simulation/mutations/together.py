@@ -1,4 +1,4 @@
-"""Mistakes in taking several locks at once."""
+"""Mutations of lock sets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mistakes in topics."""
+"""Mutations of topics."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Replicas on a log that another system keeps, in virtual time: a whole cluster from one seed."""
+"""Simulates a cluster of replicas on a shared log, in virtual time and from one seed."""

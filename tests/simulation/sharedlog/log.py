@@ -1,4 +1,4 @@
-"""A shared log that is slow, far away, full, or deaf for a while, and loses answers."""
+"""A simulated shared log that can be slow, distant, full or unresponsive, and loses responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One replica on a shared log: the node's own loop around it, and a state database in memory."""
+"""A simulated replica on a shared log, with the real node loop and an in-memory database."""
 
 from __future__ import annotations
 

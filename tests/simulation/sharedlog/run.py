@@ -1,4 +1,4 @@
-"""One run on a shared log: one seed, one history of faults, one verdict."""
+"""Runs the shared log simulation for one seed, and checks the resulting history."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ class SharedRun:
         self._pace_seconds = self.rng.choice((0.2, 0.6, 1.6))
 
     def fork(self) -> random.Random:
-        """Give a generator of its own to a part."""
+        """Return a separate random generator for a component."""
         return random.Random(self.rng.getrandbits(64))
 
     def note(self, text: str) -> None:
