@@ -95,7 +95,7 @@ async def test_a_member_without_its_database_is_refused(tmp_path: Path):
     """A member that lost its database does not guess who the other members are."""
     await closed(await booted(config(tmp_path)))
     lose_state(tmp_path)
-    with pytest.raises(StateDamaged, match="rebuild"):
+    with pytest.raises(StateDamaged, match="restore a backup"):
         await booted(lone_config(tmp_path))
 
 

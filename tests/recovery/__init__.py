@@ -1,0 +1,1 @@
+"""Recoveries, judged from the side of an application that keeps running."""
