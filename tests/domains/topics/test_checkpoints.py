@@ -101,16 +101,15 @@ def test_a_checkpoint_stays_small(start: str) -> None:
         assert len(json.dumps(stream.checkpoint())) < 2000
 
 
-def test_progress_is_rare_during_traffic_and_prompt_after_it() -> None:
+def test_progress_keeps_up_with_filtered_traffic() -> None:
+    """Otherwise a subscriber would resume from messages that a short retention has removed."""
     bench = Bench()
     subscriber = Subscriber(bench, headers={"kind": "x"})
     for number in range(250):
         bench.subscribe(headers={"kind": str(number)})
     subscriber.receive()
-    for _ in range(40):
+    for _ in range(5):
         revision = bench.publish("a")
         bench.pass_time()
-    assert 1 <= len(subscriber.outlet.deliveries) <= 4
-    bench.pass_time()
-    subscriber.receive()
-    assert subscriber.stream.checkpoint()["revision"] == revision
+        subscriber.receive()
+        assert subscriber.stream.checkpoint()["revision"] == revision
