@@ -17,7 +17,7 @@ from ._connection.clock import now as _now
 from ._connection.process import generator
 from .errors import InvalidRequest, NoInstance
 from .protocol._filters import unmet_tags
-from .protocol.services import PASSING, WARNING, Instance
+from .protocol.services import PASSING, WARNING, Instance, _can_take_over
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -162,7 +162,7 @@ class Picker:
             pool = pool or [
                 instance for instance in self._serving if instance.instance not in tried
             ]
-            chosen = self._choose(self._preferred(self._with_workers(self._without_silent(pool))))
+            chosen = self._choose(self._candidates(self._without_silent(pool)))
             if chosen is None:
                 raise NoInstance(self._why_none(tried), service=self._service)
             load = self._loads.setdefault(chosen.instance, _Load(chosen.session))
@@ -211,12 +211,14 @@ class Picker:
                 return remote
         return local
 
-    def _with_workers(self, pool: list[Instance]) -> list[Instance]:
-        """Pass over instances at which a call may wait for a worker, unless all others fail."""
+    def _candidates(self, pool: list[Instance]) -> list[Instance]:
+        """Return the preferred instances; those without workers only if the others are too few."""
+        usual = self._preferred(pool)
         if not self._awaiting_worker:
-            return pool
-        others = [instance for instance in pool if instance.instance not in self._awaiting_worker]
-        return pool if all(map(self._is_failing, others)) else others
+            return usual
+        ready = self._preferred([one for one in pool if one.instance not in self._awaiting_worker])
+        is_enough = _can_take_over(ready, usual) and not all(map(self._is_failing, ready))
+        return ready if is_enough else usual
 
     def _without_silent(self, pool: list[Instance]) -> list[Instance]:
         """Pass over silent instances while others remain to be tried.

@@ -27,6 +27,11 @@ INSTANCES = [
     Instance("default", "parked", "1", 1, "10.0.0.5", 80, weight=0, status="warning"),
     Instance("default", "reloading", "1", 1, "10.0.0.6", 80, status_reason=_PARKED),
     Instance("default", "reloading", "2", 1, "10.0.0.7", 80),
+    Instance("default", "hosts", "1", 1, "reloading.example", 80, status_reason=_PARKED),
+    Instance("default", "hosts", "2", 1, "ready.example", 80),
+    Instance("default", "together", "1", 1, "10.0.0.8", 80, status_reason=_PARKED),
+    Instance("default", "together", "2", 1, "10.0.0.9", 80, status_reason=_PARKED),
+    Instance("default", "together", "3", 1, "10.0.0.10", 80),
     *(Instance("default", "many", str(n), 1, f"10.1.{n >> 8}.{n & 255}") for n in range(1500)),
 ]
 
@@ -142,3 +147,17 @@ def test_an_instance_without_workers_comes_last():
         assert [str(record[0]) for record in addresses] == ["10.0.0.7", "10.0.0.6"]
     locations = ask(zone, "reloading.service.consul SRV").answer
     assert [record[0].priority for record in locations] == [1, 2]
+
+
+def test_an_alias_names_a_host_that_has_workers():
+    zone = zone_of()
+    aliases = {str(ask(zone, "hosts.service.consul A").answer[0][0]) for _ in range(20)}
+    assert aliases == {"ready.example."}
+
+
+def test_servers_that_reload_together_keep_their_share():
+    zone = zone_of()
+    first = {str(ask(zone, "together.service.consul A").answer[0][0]) for _ in range(100)}
+    assert len(first) == 3
+    locations = ask(zone, "together.service.consul SRV").answer
+    assert [record[0].priority for record in locations] == [1, 1, 1]

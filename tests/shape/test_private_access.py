@@ -63,6 +63,7 @@ INTERFACE = [
     Allowed("cache", "_reach", "A synchronous client connects within the timeout of a first call."),
     Allowed("locks", "_lost_locks", "A fork or a new event loop forgets them with the sessions."),
     Allowed("picker", "_awaits_worker", "Calls by name share this rule with the agent's DNS."),
+    Allowed(SERVER, "_can_take_over", "The agent's DNS shares this rule with calls by name."),
     Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
     Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),

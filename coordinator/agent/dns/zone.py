@@ -19,7 +19,7 @@ from dns.rdtypes.IN.SRV import SRV
 
 from coordinator.agent.dns.names import Subject, subject_of
 from coordinator.agent.instances import NODE, NODE_ADDRESS, warning_weight_of
-from coordinator_sdk.protocol.services import PASSING
+from coordinator_sdk.protocol.services import PASSING, _can_take_over
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -87,12 +87,15 @@ class Zone:
         if not instances:
             return Rcode.NXDOMAIN, ()
         random.shuffle(instances)
-        instances.sort(key=lambda instance: instance._awaits_worker())
+        ready = [instance for instance in instances if not instance._awaits_worker()]
+        prefers_ready = _can_take_over(ready, instances)
+        if prefers_ready:
+            instances.sort(key=lambda instance: instance._awaits_worker())
         if wanted == RdataType.SRV:
-            return Rcode.NOERROR, self._locations(instances)
+            return Rcode.NOERROR, self._locations(instances, prefers_ready)
         return Rcode.NOERROR, _addresses([instance.address for instance in instances], wanted)
 
-    def _locations(self, instances: list[Instance]) -> Iterator[Record]:
+    def _locations(self, instances: list[Instance], prefers_ready: bool) -> Iterator[Record]:
         for instance in {(i.address, i.port): i for i in instances}.values():
             address = _address_record(instance.address)
             if address is None:
@@ -102,7 +105,7 @@ class Zone:
             else:
                 target, glue = self._target(instance), address
             weight = instance.weight if instance.status == PASSING else warning_weight_of(instance)
-            priority = 2 if instance._awaits_worker() else 1
+            priority = 2 if prefers_ready and instance._awaits_worker() else 1
             yield Record(SRV(IN, RdataType.SRV, priority, weight, instance.port, target), glue)
 
     def _target(self, instance: Instance) -> dns.name.Name:
@@ -129,11 +132,11 @@ def _host(address: str | None, wanted: RdataType) -> Answer:
 
 
 def _addresses(addresses: list[str], wanted: RdataType) -> Iterator[Record]:
-    """Yield the IP addresses of the wanted type, or else one alias, which must stand alone."""
+    """Yield the IP addresses of the wanted type, or else the first alias, which stands alone."""
     alias, has_address = None, False
     for record in map(_address_record, dict.fromkeys(addresses)):
         if isinstance(record, CNAME):
-            alias = record
+            alias = alias or record
         elif record is not None and wanted in (record.rdtype, RdataType.ANY):
             has_address = True
             yield Record(record)

@@ -149,6 +149,15 @@ class Instance(Struct, array_like=True, gc=False):
         return reason in (_OFFERED, _PARKED)
 
 
+def _can_take_over(ready: list[Instance], usual: list[Instance]) -> bool:
+    """Return whether instances with workers may get all calls that ``usual`` would share.
+
+    Their load may at most double. Otherwise, when all servers reload together, the first one that
+    is ready would get every call.
+    """
+    return 2 * sum(one.weight for one in ready) >= sum(one.weight for one in usual)
+
+
 class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.register"):
     """Register an instance, or replace its registration.
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from coordinator_sdk import InvalidRequest, NoInstance, Picker
-from coordinator_sdk.protocol.services import StatusSources
+from coordinator_sdk.protocol.services import _OFFERED, StatusSources
 from tests.sdk.instances.world import World, instance
 
 
@@ -93,6 +93,27 @@ def test_an_instance_without_workers_is_the_last_resort(reason: str, has_sources
     world.fail("b", 5)
     world.fail("c", 5)
     assert world.shares(20) == {"a": 1.0}
+
+
+@pytest.mark.parametrize("remote", [0, 12])
+@pytest.mark.parametrize(("reloading", "called"), [("abc", "def"), ("abcde", "abcdef")])
+def test_reloading_servers_at_most_double_the_load_of_the_others(reloading, called, remote):
+    """Servers in other zones do not count, because they would get none of the calls."""
+    world = World(
+        *(
+            instance(name, zone="eu", status_reason=_OFFERED if name in reloading else "")
+            for name in "abcdef"
+        ),
+        *(instance(f"remote-{number}", zone="us") for number in range(remote)),
+        zone="eu",
+    )
+    assert world.shares(200).keys() == set(called)
+
+
+@pytest.mark.parametrize(("zone", "shares"), [("", {"a": 0.9, "small": 0.1}), ("eu", {"a": 1.0})])
+def test_a_small_instance_does_not_take_over_from_a_reloading_one(zone, shares):
+    reloading = instance("a", zone="eu", weight=9, status_reason=_OFFERED)
+    assert World(reloading, instance("small", weight=1), zone=zone).shares() == shares
 
 
 def test_a_failing_instance_is_ejected() -> None:
