@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.cli.command import STOPPING_SIGNALS, ignored_at_start
 from coordinator.cli.errors import CommandError
 from coordinator.cli.output import notify
-from coordinator.cli.process_tree import POLL_SECONDS, ProcessTree, signal_each
+from coordinator.cli.process_tree import POLL_SECONDS, Entry, ProcessTree, is_forbidden, signal_each
 from coordinator.cli.values import seconds
 from coordinator.cli.watchdog import watchdog
 
@@ -123,7 +123,7 @@ class Child:
         """Whether it has been sent a signal."""
         self._is_stopped = False
         self._sent_to_group: set[int] = set()
-        self._steps: dict[int, set[int]] = {}
+        self._steps: dict[int, dict[int, Entry]] = {}
         """The processes that each signal concerned; those that a cleanup starts may stay."""
 
     @classmethod
@@ -185,12 +185,12 @@ class Child:
             self._note_signal(-returncode)
         code = returncode if returncode >= 0 else 128 - returncode
         steps: set[int] = set()
-        for number, pids in self._steps.items():
+        for number, processes in self._steps.items():
             # A program may treat other signals as a request to reload, and exit much later.
             if number in (signal.SIGINT, signal.SIGTERM, code - 128):
-                steps |= pids
+                steps.update(processes)
                 if number in self._sent_to_group:
-                    self._send_outside_group(number, pids)
+                    self._send_outside_group(number, processes)
         notice = "waiting for the command's remaining processes; another signal kills them"
         timer = asyncio.get_running_loop().call_later(1, notify, notice)
         try:
@@ -208,28 +208,22 @@ class Child:
         Background jobs ignore SIGINT, and ``nohup`` ignores SIGHUP, in order to outlive a script.
         """
         self._steps[number] = {
-            pid
+            pid: row
             for pid, row in self._tree.running(is_stopping=number in GROUP_SIGNALS).items()
             if number == signal.SIGTERM or not row.ignores(number)
         }
 
-    def _send_outside_group(self, number: int, pids: set[int]) -> None:
+    def _send_outside_group(self, number: int, processes: dict[int, Entry]) -> None:
         """Signal the steps that have their own process group, and no parent left to stop them."""
-        steps = {
-            pid: row
-            for pid, row in self._tree.running().items()
-            if pid in pids and row.group != self._process.pid
-        }
-        signal_each(number, steps)
+        running = self._tree.running()
+        outside = {pid for pid, row in running.items() if row.group != self._process.pid}
+        signal_each(number, processes, signalled=processes.keys() - outside)
 
     def _warn_of_forbidden(self) -> None:
         """Name the processes that may not be signalled; a signal to their group hides that."""
-        for pid in self._tree.running():
+        for pid in filter(is_forbidden, self._tree.running()):
             with contextlib.suppress(OSError):  # Not even a closed stderr may prevent the stop.
-                try:
-                    os.kill(pid, 0)
-                except PermissionError:
-                    notify(f"Warning: no permission to signal process {pid}; it may keep running")
+                notify(f"Warning: no permission to signal process {pid}; it may keep running")
 
     def send(self, number: int, *, only_to_child: bool = False) -> None:
         """Forward a signal to the command."""

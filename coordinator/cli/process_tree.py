@@ -33,6 +33,8 @@ class Entry(NamedTuple):
     is_zombie: bool
     ignored: int = 0
     """The signals that it ignores, with signal 1 in the lowest bit."""
+    program: bytes = b""
+    """The name of its program, which is known only on Linux."""
 
     def ignores(self, number: int) -> bool:
         """Tell whether the process is known to ignore a signal."""
@@ -46,21 +48,25 @@ def _is_in_session(pid: int, session: int | None) -> bool:
         return False
 
 
-def _program(pid: int) -> bytes:
+def is_forbidden(pid: int) -> bool:
+    """Tell whether a process is running, but may not be signalled."""
     try:
-        return Path(f"/proc/{pid}/comm").read_bytes().strip()
-    except OSError:  # The process has just ended, or this is not Linux.
-        return b""
+        os.kill(pid, 0)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
 
 
-def _step_sessions(pid: int) -> list[int]:
+def _step_sessions(pid: int, program: bytes) -> list[int]:
     """Return the sessions that a process has started in order to run a step as another user."""
-    program = _program(pid)
     if program not in USER_SWITCHERS:
         return []
-    leaders = [leader for leader, row in read_proc(None).items() if row.parent == pid]
     # A second sudo process leads sudo's session, so any other leader is a daemon.
-    return [leader for leader in leaders if program != b"sudo" or _program(leader) == program]
+    return [
+        leader
+        for leader, row in read_proc(None).items()
+        if row.parent == pid and (program != b"sudo" or row.program == program)
+    ]
 
 
 def read_proc(session: int | None) -> dict[int, Entry]:
@@ -70,9 +76,12 @@ def read_proc(session: int | None) -> dict[int, Entry]:
         for name in os.listdir("/proc"):
             if name.isdigit() and _is_in_session(int(name), session):
                 with contextlib.suppress(OSError, IndexError):  # The process has just ended.
-                    fields = Path("/proc", name, "stat").read_bytes().rpartition(b")")[2].split()
+                    head, _, tail = Path("/proc", name, "stat").read_bytes().rpartition(b")")
+                    program, fields = head.partition(b"(")[2], tail.split()
                     state, parent, group, ignored = *fields[:3], fields[30]
-                    table[int(name)] = Entry(int(parent), int(group), state == b"Z", int(ignored))
+                    table[int(name)] = Entry(
+                        int(parent), int(group), state == b"Z", int(ignored), program
+                    )
     return table
 
 
@@ -97,25 +106,38 @@ def read_ps(session: int) -> dict[int, Entry]:
     }
 
 
-def signal_each(number: int, processes: dict[int, Entry]) -> None:
-    """Signal processes in order, except those to which ``su`` or its like relays the signal.
+def signal_each(number: int, processes: dict[int, Entry], signalled: set[int]) -> None:
+    """Signal each process once, because a second signal would interrupt its cleanup.
 
-    A second signal would interrupt their cleanup.
+    ``su`` and its like relay a signal. What sudo relays, and to whom, depends on its release and
+    its settings, so it is skipped where its child can be signalled instead.
+
+    Args:
+        number: The signal.
+        processes: The processes, with parents before their children.
+        signalled: Those among them that have already been sent the signal.
     """
-    is_relayed = number in (signal.SIGINT, signal.SIGTERM)
-    relayed = {
-        pid
-        for pid, row in processes.items()
-        if is_relayed and _program(row.parent) in USER_SWITCHERS
-    }
+    switchers = USER_SWITCHERS if number in (signal.SIGINT, signal.SIGTERM) else ()
+    can_bypass = {row.parent for pid, row in processes.items() if not is_forbidden(pid)}
+    relaying: set[int] = set()
+    relayed_groups: set[int] = set()
     has_waited = False
-    for pid in processes:
-        if pid not in relayed:
+    for pid, row in processes.items():
+        if row.parent in relaying and processes[row.parent].program == b"sudo":
+            relayed_groups.add(pid)  # On its own terminal, sudo signals its child's whole group.
+        if pid in signalled:
+            pass
+        elif row.parent in relaying or row.group in relayed_groups:
+            if not has_waited:
+                has_waited = True
+                time.sleep(RELAY_SECONDS)  # A script must get the signal before its own step ends.
+        elif switchers and row.program == b"sudo" and pid in can_bypass:
+            continue
+        else:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, number)
-        elif not has_waited:
-            has_waited = True
-            time.sleep(RELAY_SECONDS)  # A script must get the signal before its own step ends.
+        if row.program in switchers:
+            relaying.add(pid)
 
 
 class ProcessTree:
@@ -149,7 +171,9 @@ class ProcessTree:
         ]:
             found |= {pid: table.pop(pid) for pid in more}
         self._known = list(found)
-        sessions = [session for pid in found for session in _step_sessions(pid)]
+        sessions = [
+            session for pid, row in found.items() for session in _step_sessions(pid, row.program)
+        ]
         sessions += self._stopping_sessions.difference(sessions)
         while sessions:
             session = sessions.pop(0)
@@ -158,8 +182,12 @@ class ProcessTree:
                 self._stopping_sessions.discard(session)
             elif is_stopping:
                 self._stopping_sessions.add(session)
-            sessions += [inner for pid in steps for inner in _step_sessions(pid)]
-            found |= steps
+            sessions += [
+                inner for pid, row in steps.items() for inner in _step_sessions(pid, row.program)
+            ]
+            while steps:  # Process IDs wrap around, so they do not put parents first.
+                oldest = [pid for pid, row in steps.items() if row.parent not in steps]
+                found |= {pid: steps.pop(pid) for pid in oldest}
         return {pid: row for pid, row in found.items() if not row.is_zombie}
 
     def send(self, number: int) -> None:
@@ -167,7 +195,8 @@ class ProcessTree:
         running = self.running(is_stopping=True)
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._root, number)
-        signal_each(number, {pid: row for pid, row in running.items() if row.group != self._root})
+        in_group = {pid for pid, row in running.items() if row.group == self._root}
+        signal_each(number, running, signalled=in_group)
 
     async def stop(self, kill_after: float) -> None:
         """Send SIGTERM, and SIGKILL to what remains after ``kill_after``; 0 sends only SIGKILL."""

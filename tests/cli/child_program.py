@@ -15,6 +15,8 @@ role, *options = sys.argv[1:]
 
 def report(event: str) -> None:
     """Create the file that stands for an event."""
+    if "counts" in options and Path(f"{role}.{event}").exists():
+        event += "-again"
     Path(f"{role}.{event}").touch()
 
 

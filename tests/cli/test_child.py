@@ -200,4 +200,6 @@ def test_the_process_table_is_read_from_ps(monkeypatch: pytest.MonkeyPatch, tmp_
     ps.write_text(f'#!/bin/sh\ncase "$*" in *sigignore*) exit 1; esac\n{shutil.which("ps")} "$@"\n')
     ps.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert process_tree.read_ps(os.getsid(0))[os.getpid()] == (os.getppid(), os.getpgrp(), False, 0)
+    assert process_tree.read_ps(os.getsid(0))[os.getpid()] == process_tree.Entry(
+        os.getppid(), os.getpgrp(), is_zombie=False
+    )

@@ -63,6 +63,7 @@ class Job:
             code = self.process.wait(PATIENCE_SECONDS)
             return code if code >= 0 else 128 - code
         assert self.terminal is not None
+        block_until("the job's end", lambda: has_ended(self.main))  # sudo would consume the input.
         self.terminal.type("echo $? >status\n")
         return int(self.read("status"))
 
@@ -242,6 +243,23 @@ ROWS |= {
     "sudo-terminal-su-sigkill": typed_as_nobody(f"sudo -n {SU} {STEP}", kill_job, 137),
 }
 
+TWO_STEPS = '"step counts; touch next"'
+# Before 1.9.13, sudo drops a signal from its own process group. This stand-in drops every one.
+OLD_SUDO = """ln -s /bin/sh sudo; ./sudo -c 'trap : TERM; sh -c "$0"; exit'"""
+terminated = partial(
+    typed_as_nobody, action=to_process(SIGTERM), status=143, gets="SIGTERM", outlives_script=True
+)
+ROWS |= {
+    "sudo-terminal-loss": typed_as_nobody(f"{SUDO} {TWO_STEPS}; exit", lose_lock, 143, "SIGTERM"),
+    "sudo-terminal-sigterm": terminated(f"exec {SUDO} {TWO_STEPS}"),
+    "sudo-terminal-pipeline-sigterm": terminated(f"exec {SUDO} {TWO_STEPS}", line="echo | {}"),
+    "sudo-terminal-su-sigterm": terminated(f"sudo -n {SU} {TWO_STEPS}; exit"),
+    "old-sudo-terminal-loss": typed_as_nobody(
+        f"{OLD_SUDO} {TWO_STEPS}; exit", lose_lock, 143, "SIGTERM"
+    ),
+    "setpriv-terminal-sigterm": terminated(f"exec setpriv --reuid=nobody sh -c {TWO_STEPS}"),
+}
+
 
 @pytest.fixture
 def shared_folder() -> Iterator[Path]:
@@ -321,6 +339,7 @@ def test_a_command_behaves_as_alone(
         if row.action is not kill_job:
             events = {file.suffix[1:] for file in tmp_path.glob("step.*")}
             assert events == {"finished", row.gets} - {""}
+            assert not (tmp_path / "next").exists()
             if lock:
                 assert ctl.ok("lock", "show", lock) == f"{lock} is free\n"
 
@@ -357,11 +376,11 @@ def test_a_signal_that_su_relays_is_not_also_sent_directly(
         signalled = []
         with monkeypatch.context() as patch:
             for name in ("kill", "killpg"):
-                patch.setattr(os, name, lambda pid, number: signalled.append(pid))
+                patch.setattr(os, name, lambda pid, number: signalled.append((pid, number)))
             ProcessTree(script, os.getsid(script)).send(number)
         ProcessTree(script, os.getsid(script)).send(SIGKILL)
-        assert step in signalled
-        assert (child_of_su in signalled) == is_direct
+        assert (step, number) in signalled
+        assert ((child_of_su, number) in signalled) == is_direct
 
 
 def test_sigint_stops_a_command_that_a_script_started_in_the_background(
