@@ -111,6 +111,7 @@ class Http2Connection(asyncio.Protocol):
         frame_max: The largest frame that we may send.
         held_bytes: Buffered bytes of partial messages, over all streams.
         queued_bytes: Response bytes that wait for a window, or for the client to read.
+        queued_watch_bytes: The part of those that belongs to watches.
         ahead_bytes: Response bytes that will be sent at the end of this turn.
         owes_table_size: Whether the next header block must announce an HPACK table size of zero.
         is_trusted: Whether a trusted user has made a call on it.
@@ -137,6 +138,7 @@ class Http2Connection(asyncio.Protocol):
         self.frame_max = frames.FRAME_BYTES_MIN
         self.held_bytes = 0
         self.queued_bytes = 0
+        self.queued_watch_bytes = 0
         self.ahead_bytes = 0
         self.owes_table_size = False
         self._streams: dict[int, Http2Stream] = {}
@@ -697,6 +699,7 @@ class Http2Connection(asyncio.Protocol):
 
     def write_queued(self, frame: bytes, body_bytes: int) -> None:
         """Queue a DATA frame whose body was counted by `add_queued`, and fits into the window."""
+        self._stalled_s = 0.0  # The client is reading, even if new answers refill the queue.
         self.send_window -= body_bytes
         self.queued_bytes -= body_bytes
         self.ahead_bytes += body_bytes
@@ -787,6 +790,17 @@ class Http2Connection(asyncio.Protocol):
         limit = self._queued_high if self.send_window > 0 else WRITE_HIGH_BYTES
         return self._is_write_paused or self.queued_bytes > limit
 
+    @property
+    def has_watch_reserve(self) -> bool:
+        """Whether watches may queue events even if the connection is full.
+
+        Large reads can keep it full for as long as the client repeats them.
+        """
+        return (
+            self.queued_watch_bytes <= WRITE_HIGH_BYTES
+            and self.queued_bytes <= self.limits.output_bytes // 2
+        )
+
     def defer(self, work: Callable[[], None]) -> bool:
         """Schedule ``work`` for when the client has caught up; False, and no call, if it has."""
         if self.is_full:
@@ -806,7 +820,7 @@ class Http2Connection(asyncio.Protocol):
         self._pump()
 
     def _resume(self) -> None:
-        if self.is_full or self._is_closed:
+        if self._is_closed or (self.is_full and not self.has_watch_reserve):
             return
         while self._deferred and not self.is_full:
             self._deferred.popleft()()

@@ -341,7 +341,14 @@ class GrpcStream(Call):
     @property
     def is_full(self) -> bool:
         """Whether the client reads too slowly to be sent more for now."""
+        if not self._pending and self._connection.has_watch_reserve:
+            return False
         return self._pending_bytes > UNREAD_BYTES or self._connection.is_full
+
+    def _count_pending(self, change: int) -> None:
+        self._pending_bytes += change
+        if self.served.method.path == "/etcdserverpb.Watch/Watch":
+            self._connection.queued_watch_bytes += change
 
     def reply(self, payload: bytes) -> None:
         """Answer a unary call."""
@@ -393,7 +400,7 @@ class GrpcStream(Call):
             self._pending = deque()
         size = sum(map(len, parts))
         self._pending.extend(parts)
-        self._pending_bytes += size
+        self._count_pending(size)
         connection.add_queued(size)
         if len(self._pending) == len(parts):
             while connection.has_room and self.pump():
@@ -417,7 +424,7 @@ class GrpcStream(Call):
             else:
                 pending.popleft()
             self.send_window -= size
-            self._pending_bytes -= size
+            self._count_pending(-size)
             start = size.to_bytes(3, "big") + grpc_responses.DATA + self.id.to_bytes(4, "big")
             connection.write_queued(start + data, size)
         if not pending:
@@ -536,7 +543,7 @@ class GrpcStream(Call):
         connection = self._connection
         if self._pending_bytes:
             connection.drop_queued(self._pending_bytes)
-            self._pending_bytes = 0
+            self._count_pending(-self._pending_bytes)
         if self._large_bytes and not self.is_in_flight:
             self._release_large()
         if self._partial:

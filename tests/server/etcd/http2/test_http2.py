@@ -526,6 +526,60 @@ async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None
 
 
 @pytest.mark.medium
+@pytest.mark.parametrize("size", [10, 400_000])
+async def test_a_watch_gets_its_events_while_reads_keep_the_connection_full(member, grpc, size):
+    """Large events also make the watch lag, so that it must catch up beside the reads."""
+    await grpc.call(PUT, key=b"large", value=b"x" * 1_000_000)
+    async with connected(member.port, greets=False) as reader, asyncio.timeout(30):
+        reader.start({frames.INITIAL_WINDOW_SIZE: 65_535})
+        reader.writer.write(frames.window_update(0, 1 << 24))
+        watch = reader.stream(WATCH)
+        watch.send(create_request={"key": b"beside-reads"})
+        assert (await watch.receive()).created
+        for _ in range(6):
+            reader.write(reader.open(RANGE), METHODS[RANGE].request(key=b"large"), last=True)
+        await works(reader)
+        values = [b"%d" % number * size for number in range(4)]
+        for value in values:
+            await grpc.call(PUT, key=b"beside-reads", value=value)
+        received = []
+        while len(received) < len(values):
+            received += [event.kv.value for event in (await watch.receive()).events]
+        assert received == values
+
+
+@pytest.mark.medium
+async def test_stalled_watches_of_one_connection_share_a_small_reserve(member, grpc):
+    async with connected(member.port, greets=False) as stalled:
+        stalled.start({frames.INITIAL_WINDOW_SIZE: 1 << 20})
+        stalled.replenishes = False
+        for _ in range(50):
+            watch = stalled.stream(WATCH)
+            watch.send(create_request={"key": b"reserve"})
+            assert (await watch.receive()).created
+        await grpc.call(PUT, key=b"reserve", value=b"x" * 100_000)
+        await works(grpc)
+        assert len(member.node.hub.lags()) >= 45
+
+
+@pytest.mark.medium
+async def test_a_client_that_keeps_reading_stays_connected_while_its_queue_grows(hasty):
+    async with connected(hasty.port, greets=False) as reader:
+        reader.start({frames.INITIAL_WINDOW_SIZE: 1 << 24})
+        await reader.call(PUT, key=b"growing", value=b"x" * 400_000)
+        limits, pings = hasty.serving.limits, 0
+        while pings * limits.ping_s < 3 * limits.silence_s:
+            frame = await reader.frame(0)
+            assert frame is not None, "the connection is closed"
+            if frame.kind == frames.PING:
+                pings += 1
+                # Unlike a read, a write is answered even while the connection is full.
+                put = METHODS[PUT].request(key=b"growing", ignore_value=True, prev_kv=True)
+                reader.write(reader.open(PUT), put, last=True)
+                reader.writer.write(frames.window_update(0, 100_000))
+
+
+@pytest.mark.medium
 async def test_a_reading_client_gets_responses_of_any_size(strict: Running) -> None:
     """A client with large windows is not disconnected for data it has had no time to read."""
     async with connected(strict.port) as grpc:
