@@ -9,6 +9,7 @@ from typing import Any
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import ClusterProcess
+from tests.support.waiting import PATIENCE_SECONDS, poll
 
 ROUNDS = 20
 MILLISECONDS_MAX = 100.0
@@ -21,6 +22,11 @@ async def _discover(client: Client) -> float:
     [found] = await client.services.discover("web", serializable=True)
     assert found.port == 80
     return 1000 * (time.monotonic() - began)
+
+
+async def _age_of_answer(client: Client) -> float:
+    await _discover(client)
+    return client.age
 
 
 async def _meet(urls: list[str]) -> float:
@@ -44,7 +50,8 @@ async def alone(scratch: Path, rounds: int = ROUNDS) -> dict[str, Any]:
                 await asyncio.to_thread(member.kill)
             connected = [await _discover(client) for _ in range(rounds)]
             new = [await _meet(cluster.urls) for _ in range(rounds)]
-            age = client.age
+            # The survivor reports an age only once it has noticed that the leader is gone.
+            age = await poll(lambda: _age_of_answer(client), deadline=PATIENCE_SECONDS)
     finally:
         await asyncio.to_thread(cluster.kill)
     slowest = {"connected": round(max(connected), 1), "new": round(max(new), 1)}
