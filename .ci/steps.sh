@@ -21,7 +21,8 @@ heading() {
 
 # tested PART TARGET ARGS [VARIABLE=VALUE...]: runs a make target of tests, and keeps its report.
 # Failed tests run once more, alone. The summary lists them, and limits their number.
-# It also fails the run for every collected test that has no result.
+# It also fails the run for every collected test that has no result, and for a safety test that
+# has failed even once (tools/ci_reruns.py).
 tested() {
     local part=$1 target=$2 arguments=$3
     local options="-p tools.ci_plugin -o junit_family=xunit1 -o cache_dir=$reports/$part-cache"

@@ -2,15 +2,17 @@
 
 A skipped test fails the run unless its reason is in ``tests/allowed_skips.toml``. A test that
 passed only when it was run again is named, and more than `RERUNS_MAX` of those fail the run.
-So does a collected test without a result; `tools.ci_plugin` lists those.
+So do a collected test without a result and a safety test that has failed even once;
+`tools.ci_plugin` lists those.
 """
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 import tomllib
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -19,6 +21,7 @@ from xml.etree import ElementTree
 ALLOWED_SKIPS: Final = Path(__file__).resolve().parent.parent / "tests" / "allowed_skips.toml"
 RERUN_SUFFIX: Final = "-rerun"
 NOT_RUN_SUFFIX: Final = ".not-run"
+UNSAFE_SUFFIX: Final = ".unsafe"
 RERUNS_MAX: Final = 3
 
 
@@ -29,6 +32,7 @@ class Summary:
     Attributes:
         rerun: Tests that failed, and then passed alone.
         not_run: Tests that were collected, but have no result.
+        unsafe: Safety tests that have failed, for another reason than their environment.
         skipped: The reason of each skipped test.
     """
 
@@ -36,12 +40,8 @@ class Summary:
     failed: list[str] = field(default_factory=list)
     rerun: list[str] = field(default_factory=list)
     not_run: list[str] = field(default_factory=list)
+    unsafe: list[str] = field(default_factory=list)
     skipped: dict[str, str] = field(default_factory=dict)
-
-    def add_not_run(self, listing: Path) -> None:
-        """Add the tests that a part, or its rerun, has left without a result."""
-        tests = listing.read_text(encoding="utf-8").splitlines()
-        self.not_run += [f"{listing.stem}: {test}" for test in tests]
 
     def add_part(self, report: Path) -> None:
         """Add the report of one part, and that of its rerun if there is one."""
@@ -58,6 +58,22 @@ class Summary:
                 self.rerun.append(name)
             else:
                 self.failed.append(name)
+
+
+def _listed(listing: Path) -> list[str]:
+    """Return the tests in a listing of `tools.ci_plugin`, each named with its part."""
+    return [f"{listing.stem}: {test}" for test in listing.read_text(encoding="utf-8").splitlines()]
+
+
+def _print_times(report: Path) -> None:
+    """Print how long the tests of each folder took, with the longest first."""
+    seconds: defaultdict[str, float] = defaultdict(float)
+    for case in ElementTree.parse(report).iter("testcase"):
+        packages = case.get("classname", "").split(".")[:-1]
+        seconds["/".join(packages[:2])] += float(case.get("time", 0))
+    print(f"{report.stem}: time for each folder, added up over the workers")
+    for folder, total in sorted(seconds.items(), key=lambda item: -item[1]):
+        print(f"{total:8.0f} s  {folder}")
 
 
 def _outcomes(report: Path) -> dict[str, tuple[str, str]]:
@@ -85,12 +101,19 @@ def main(folder: Path) -> int:
     # A session that died has a listing but no report.
     sessions = {path.stem for path in folder.glob("*") if path.suffix in (".xml", NOT_RUN_SUFFIX)}
     for session in sorted(sessions):
-        summary.add_not_run(folder / (session + NOT_RUN_SUFFIX))
+        summary.not_run += _listed(folder / (session + NOT_RUN_SUFFIX))
         report = folder / f"{session}.xml"
         if report.exists() and not session.endswith(RERUN_SUFFIX):
             summary.add_part(report)
+            summary.unsafe += _listed(report.with_suffix(UNSAFE_SUFFIX))
+            _print_times(report)
     allowed = tomllib.loads(ALLOWED_SKIPS.read_text(encoding="utf-8"))["skip"]
+    if os.geteuid() == 0:
+        allowed = [entry for entry in allowed if not entry.get("unless_root")]
     problems = [f"failed: {name}" for name in summary.failed]
+    problems += [
+        f"a safety test has failed, whatever its rerun shows: {name}" for name in summary.unsafe
+    ]
     problems += [f"never ran: {name}" for name in summary.not_run]
     explained: Counter[str] = Counter()
     for name, reason in summary.skipped.items():

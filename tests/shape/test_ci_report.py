@@ -1,14 +1,18 @@
 """The summary of a CI run fails it for unlisted skips, failures, missing results and reruns."""
 
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from coordinator_sdk.errors import ConnectFailed
+from coordinator_sdk.testing import CoordinatorProcess
 from tools.ci_plugin import ABORTED
 from tools.ci_report import RERUNS_MAX, main
+from tools.ci_reruns import SAFETY_FOLDERS, is_environment_failure
 
 ROOT = Path(__file__).resolve().parents[2]
 PYTEST = [sys.executable, "-m", "pytest", "-p", "tools.ci_plugin"]
@@ -57,6 +61,76 @@ def test_the_summary_says_what_was_proved(tmp_path, capsys, flaky, other, status
 def test_a_run_without_reports_fails(tmp_path):
     """A summary never reports success for tests that it has not seen."""
     assert main(tmp_path) == 1
+
+
+def test_only_an_ordinary_user_may_skip_tests_that_need_root(tmp_path, monkeypatch):
+    suite = SUITE.format(flaky=1, other="pytest.skip('needs root to mount')")
+    (tmp_path / "test_suite.py").write_text(suite)
+    command = [*PYTEST, "--junitxml=quick.xml"]
+    subprocess.run(command, cwd=tmp_path, env={"RERUN": "1", **ENVIRONMENT}, check=True)
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    assert main(tmp_path) == 0
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    assert main(tmp_path) == 1
+
+
+FAILS_ONCE = """
+import errno, os, pathlib, pytest
+
+def collide(): raise OSError(errno.EADDRINUSE, "Address already in use")
+
+def collide_in_cleanup():
+    try: assert False, "two holders"
+    finally: collide()
+
+@pytest.mark.{marker}
+def test_it():
+    if not os.path.exists("mark"):
+        pathlib.Path("mark").touch()
+        {failure}
+"""
+UNSAFE = "a safety test has failed"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("folder", "marker", "failure", "status", "line"),
+    [
+        ("chaos", "slow", "assert False, 'two holders'", 1, UNSAFE),
+        ("chaos", "slow", "raise TimeoutError", 1, UNSAFE),
+        ("chaos", "slow", "collide_in_cleanup()", 1, UNSAFE),
+        ("cli", "guarantee('fencing')", "os._exit(1)", 1, UNSAFE),
+        ("chaos", "slow", "collide()", 0, "passed only in a rerun"),
+        ("cli", "slow", "assert False", 0, " s  tests/cli"),
+    ],
+)
+def test_a_safety_test_may_not_fail_once(tmp_path, folder, marker, failure, status, line):
+    file = tmp_path / "tests" / folder / "test_suite.py"
+    file.parent.mkdir(parents=True)
+    file.write_text(FAILS_ONCE.format(marker=marker, failure=failure))
+    check_steps(tmp_path, 'tested quick test "-n 1 --dist loadfile"', status, line)
+
+
+def test_the_safety_folders_exist():
+    assert [folder for folder in SAFETY_FOLDERS if not (ROOT / folder).is_dir()] == []
+
+
+@pytest.mark.slow
+@pytest.mark.process
+@pytest.mark.parametrize("cause", ["client port", "peer port", "slow start", "refusal"])
+def test_a_refusal_to_start_is_not_blamed_on_the_environment(tmp_path, cause):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        url = f"http://127.0.0.1:{port}"
+        arguments = {
+            "client port": {"port": port},
+            "peer port": {"options": ["--listen-peer-urls", url]},
+            "refusal": {"options": ["--no-such-flag"]},
+        }
+        server = CoordinatorProcess(tmp_path / "data", **arguments.get(cause, {}))
+        with pytest.raises(ConnectFailed) as failure:
+            server.start(within=0.001 if cause == "slow start" else 60)
+    assert is_environment_failure(failure.value) == (cause != "refusal")
 
 
 DISTURBED_SUITE = """

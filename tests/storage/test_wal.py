@@ -290,7 +290,7 @@ def read(path: Path) -> LogContents:
 
 
 @pytest.mark.skipif(
-    sys.platform != "linux" or os.geteuid() != 0, reason="needs the right to mount a small disk"
+    sys.platform != "linux" or os.geteuid() != 0, reason="needs root to mount a small disk"
 )
 def test_log_recovers_from_a_real_full_disk(tmp_path: Path):
     """On a real file system that is full, the log waits, uses its reserve, and later resumes."""

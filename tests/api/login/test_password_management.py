@@ -335,7 +335,7 @@ async def test_another_user_of_the_machine_resets_nothing(
     assert files.take_request(tmp_path) is None
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only the superuser can give a file away")
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root to give a file away")
 async def test_a_reset_works_after_the_members_uid_has_changed(tmp_path: Path) -> None:
     """The database still belongs to the earlier user, and the member reads it through its group."""
     async with running(tmp_path, password_cost=COST) as member:
