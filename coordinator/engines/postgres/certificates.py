@@ -28,6 +28,7 @@ def system_context(parameters: Mapping[str, str]) -> ssl.SSLContext:
     The driver ignores the other TLS parameters once it gets a context, so they are applied here.
     """
     context = ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, but libpq does not.
     context.set_alpn_protocols(["postgresql"])  # sslnegotiation=direct requires it.
     if revoked := parameters.get("sslcrl"):
         context.load_verify_locations(revoked)
