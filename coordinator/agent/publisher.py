@@ -151,6 +151,7 @@ class Publisher:
         """Register everything again; the SDK closes the old session once the result is done."""
         self._start_over()
         self._moves.append(asyncio.get_running_loop().create_future())
+        self._wakeup.set()  # The old session must also be closed if there is nothing to register.
         return self._moves[-1]
 
     async def run(self) -> None:

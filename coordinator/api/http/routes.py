@@ -76,7 +76,16 @@ CHANGES: tuple[type[CoordinatorError], ...] = (errors.NoSpace, errors.OutcomeUnk
 HISTORY_ERRORS: tuple[type[CoordinatorError], ...] = (errors.Compacted, errors.FutureRevision)
 """Additional errors of any read of a past revision."""
 NOT_OVER_HTTP = frozenset(
-    ("follow", "credit", "after", "seen_revision", "ready_revision", "password_hash", "secret_hash")
+    (
+        "follow",
+        "credit",
+        "after",
+        "seen_revision",
+        "ready_revision",
+        "message_revision",
+        "password_hash",
+        "secret_hash",
+    )
 )
 """Fields that HTTP clients can't set: only WebSocket streams or the member itself use them."""
 

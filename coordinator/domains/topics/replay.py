@@ -30,6 +30,7 @@ from msgspec.structs import replace
 
 from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.forgotten_gaps import ForgottenGaps
+from coordinator.domains.topics.lost_messages import LostMessages
 from coordinator.domains.topics.model import TopicRecord
 from coordinator.state.domain import ListableRecords
 from coordinator_sdk.protocol._positions import LAST_REPEATED_MAX, progress_key
@@ -152,8 +153,20 @@ class Replay:
         self._sent_to = 0
         """Every message up to here has been delivered, even if a round is under way."""
         self._forgotten_gaps = ForgottenGaps(request, revision, progress)
+        self._lost_messages: LostMessages | None = None
         self._forgotten: set[str] = set()
         """Forgotten topics whose positions are needed until the next step."""
+
+    def rewind(self, kept_revision: int) -> None:
+        """Begin with a gap for each position whose message a database failover has lost.
+
+        Args:
+            kept_revision: The last revision that the failover kept. The client has received nothing
+                since the failover.
+        """
+        self._lost_messages = LostMessages(
+            self._namespace, self._pattern, self._given, kept_revision
+        )
 
     def forget_later(self, topic: str) -> None:
         """Drop the position in a forgotten topic, once it has been checked for a gap."""
@@ -237,7 +250,7 @@ class Replay:
             Batches of messages and gaps, in order; possibly none although more will come.
         """
         items: list[Item] = []
-        if not self._forgotten_gaps.prepare(records):
+        if not (self._report_lost(records, items) and self._forgotten_gaps.prepare(records)):
             return items
         self._report_forgotten(records, items)
         if not self._prepare(records, items):
@@ -278,6 +291,15 @@ class Replay:
             self.revision = self._horizon
             self._close_round()
         return items
+
+    def _report_lost(self, records: PublishedRecords, items: list[Item]) -> bool:
+        """Add some more of the gaps that a failover has caused; True once none is left."""
+        if self._lost_messages is None:
+            return True
+        for gap in self._lost_messages.find(records):
+            items.append(gap)
+            self.positions[gap.topic] = gap.first_sequence - 1
+        return self._lost_messages.is_done
 
     def _report_forgotten(self, records: PublishedRecords, items: list[Item]) -> None:
         """Add the gaps in forgotten topics, which replace the cursors in those topics."""

@@ -187,8 +187,8 @@ class SubscriptionStream:
         self._subscription: LiveSubscription | None = None
         self._session: SessionEndWatch | None = None
 
-    def begin(self, request: TopicSubscribe) -> None:
-        """Subscribe, and send the first item."""
+    def begin(self, request: TopicSubscribe, kept_revision: int) -> None:
+        """Subscribe, and send the first item; see `Replay.rewind` for a nonzero revision."""
         connection = self._connection
         self._feed.open()
         if request.session:
@@ -196,6 +196,8 @@ class SubscriptionStream:
         self._subscription = self._feed.fanout.subscribe(
             request, connection, self._id, connection.caller.origin
         )
+        if kept_revision:
+            self._subscription.replay.rewind(kept_revision)
         if connection.quota_use is not None and connection.quota_use.is_visitor:
             if model.is_wildcard(request.pattern):
                 memory = replay_memory(connection.node, connection.limits)
@@ -242,6 +244,9 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
     # A subscription keeps its first `position` for good, so that counts only until it has others.
     is_at_position = request.start == REVISION and not request.after
     seen = request.seen_revision or (request.position if is_at_position else 0)
+    kept_revision = node.keyspace.log.kept_before(request.message_revision)
+    if seen and seen == kept_revision:  # It stops just short of the last message, which is lost.
+        seen = request.message_revision
     if seen and (gap_end := node.keyspace.log.lost_until(seen + 1)):
         raise lost_in_failover(gap_end)
     if request.session and node.keyspace.get(SYSTEM, records.key(request.session)) is None:
@@ -251,7 +256,7 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
     connection.open_stream(id, stream, request)
     feeds(node)[request.namespace] = feed
     connection.answer(id, revision, None)
-    stream.begin(request)
+    stream.begin(request, kept_revision)
 
 
 def serve_subscribers(connection: Connection, id: int, request: TopicSubscribers) -> None:

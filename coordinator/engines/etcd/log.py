@@ -25,6 +25,7 @@ from coordinator.engines.shared.core.ports import (
     LogUnreachable,
     SnapshotManifest,
 )
+from coordinator.wire.command import FIRST_TIMELINE
 from coordinator.wire.limits import BATCH_BYTES_MAX
 from coordinator_sdk.protocol.kv import prefix_end
 
@@ -177,6 +178,11 @@ class EtcdLog:
         if last and not has_last and position < reached + WINDOW:
             raise LogRewound(f"the log in etcd no longer has the batch at position {reached}")
         return Appended(position, is_new=False)
+
+    @property
+    def timeline(self) -> int:
+        """The first timeline, because a failover of etcd loses no commit."""
+        return FIRST_TIMELINE
 
     async def has_failed_over(self, timeline: int) -> bool:
         """Return False, because etcd has no timelines."""

@@ -91,6 +91,8 @@ class PostgresLog:
         self._schema = schema
         self._statements = Statements.of(schema)
         self._allow_fsync_off = allow_fsync_off
+        self.timeline = 0
+        """The server's timeline when `end` last returned; 0 before that."""
         self._has_timelines = True
         self._probed_start_time = 0
         self._has_discarded = False
@@ -206,14 +208,18 @@ class PostgresLog:
 
     async def end(self) -> int:
         """Return the last position, including all appends acknowledged before this call."""
-        newest = self._newest
+        if self._probed_start_time != self._server.start_time:
+            await self._probe_timeline(self._reader)
+        newest, statements = self._newest, self._statements
         confirmed = max(newest.position, self._confirmed_end)
         rows = await self._reader.fetch(
-            self._statements.end, self._cluster, newest.position, newest.name, confirmed
+            statements.end if self._has_timelines else statements.end_by_start_time,
+            *(self._cluster, newest.position, newest.name, confirmed),
         )
         row = self._first_row(rows, newest, self._reader)
         position: int = row["log_end"]
         self._confirmed_end = position
+        self.timeline = row["timeline"]
         if position > newest.position:
             self._end = max(self._end, position)
             self._wakeup.notify()

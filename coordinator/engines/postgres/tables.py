@@ -160,6 +160,11 @@ _APPEND: Final = f"""
         $1, $2, $3, $4, $5, $6, CASE WHEN $8::bigint IN (0, timeline) THEN $7::bigint ELSE 0 END
     ) AS appended
 """
+_END: Final = """
+    SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same, $timeline AS timeline,
+        $confirm[(SELECT max(position) FROM $schema.log) > $4],
+        (SELECT coalesce(max(position), 0) FROM $schema.log) AS log_end FROM $schema.cluster
+"""
 
 
 @dataclass(frozen=True)
@@ -169,11 +174,8 @@ class Statements:
     cluster: str = "SELECT id, $confirm[true] FROM $schema.cluster"
     append: str = _APPEND.replace("$timeline", TIMELINE)
     append_by_start_time: str = _APPEND.replace("$timeline", START_TIME)
-    end: str = """
-        SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same,
-            $confirm[(SELECT max(position) FROM $schema.log) > $4],
-            (SELECT coalesce(max(position), 0) FROM $schema.log) AS log_end FROM $schema.cluster
-    """
+    end: str = _END.replace("$timeline", TIMELINE)
+    end_by_start_time: str = _END.replace("$timeline", START_TIME)
     read: str = f"""
         SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same,
             $confirm[(SELECT max(position) FROM $schema.log) > $2],

@@ -47,7 +47,8 @@ TIMEOUT_SECONDS: Final = 5.0
 """How long a replica with a cached state waits for the log before it serves that state."""
 LOST_CHANGES: Final = (
     "a failover of the database has lost commits, which may include acknowledged writes; moved "
-    "this replica's state at revision %d to %s, and reloading the state from the shared log"
+    "this replica's state at revision %d to %s, and reloading the state from the shared log. "
+    "Restart all clients and agents that are older than 0.12.0, because they do not notice the loss"
 )
 
 

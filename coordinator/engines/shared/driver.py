@@ -129,6 +129,7 @@ class LogDriver:
             else:
                 end = await self._log.end()
                 self.end = max(self.end, end)
+                self._order.note_timeline(self._log.timeline)
                 self._order.answer(request, end)
         except (LogRefused, LogRewound):
             raise

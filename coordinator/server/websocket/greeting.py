@@ -55,12 +55,13 @@ from coordinator_sdk.protocol.cluster import (
     ClientRegister,
     Hello,
     HelloResult,
+    RevisionJump,
     SilentMembers,
 )
 from coordinator_sdk.protocol.latches import EXPIRING_LATCHES
 from coordinator_sdk.protocol.locks import SHARED_LOCKS
 from coordinator_sdk.protocol.services import ONE_INSTANCE, PROBE_OPTIONS, PROBING, PROGRESS
-from coordinator_sdk.protocol.topics import RESUMING, SELECTING
+from coordinator_sdk.protocol.topics import LOST_MESSAGES, RESUMING, SELECTING
 
 if TYPE_CHECKING:
     from websockets.server import ServerProtocol
@@ -73,11 +74,14 @@ LEADER_POLL_SECONDS = 0.02
 """Interval of the checks for a reachable leader during a greeting, and of registration retries."""
 NO_SPACE_RETRY_SECONDS = 1.0
 """Delay before a registration that failed for lack of space is retried."""
+REVISION_JUMPS_MAX = 16
+"""How many database failovers a greeting reports. No session outlives more without a greeting."""
 DASHBOARD_AGENT = "dashboard"
 FEATURES = [
     *("batch", "credit", "guard", "ticket"),
     *(ONE_INSTANCE, PROBING, PROGRESS, RESUMING, SELECTING, SHARED_LOCKS),
     EXPIRING_LATCHES,
+    LOST_MESSAGES,
     PROBE_OPTIONS,
     STALL_DETECTION,
     *(feature for feature in CLIENT_FEATURES if feature != STRICT_IDS),  # No client checks for it.
@@ -281,6 +285,8 @@ class Greeting:
         if error is not None or self.is_answered or self._connection.is_closed:
             return
         node, client = self._connection.node, self._hello.client
+        if node.machine.has_shared_log and node.cluster.lacks_space:
+            return  # The read has not waited for the revision jump that a failover may require.
         # A member before 0.10.0 could register an evicted id again, without its outcomes.
         if self._may_resume() and node.machine.requests.is_far_from_eviction(client):
             self._is_resumed_by_read = True
@@ -391,6 +397,7 @@ class Greeting:
         node = self._connection.node
         limits = self._connection.limits
         leaderless_ms, reached = alone
+        jumps = node.keyspace.log.gaps[-REVISION_JUMPS_MAX:]
         result = HelloResult(
             version=PROTOCOL_VERSION,
             client=client,
@@ -405,6 +412,7 @@ class Greeting:
             max_in_flight=limits.in_flight,
             leaderless_ms=leaderless_ms,
             reached=reached,
+            revision_jumps=[RevisionJump(*jump) for jump in jumps],
         )
         if not is_kept_from_log(node, self._connection.caller):
             node.connected_clients.connected(self._connection, client)

@@ -77,6 +77,10 @@ class RevisionLog:
         """
         return next((last for before, last in self.gaps if before + 1 < start < last), 0)
 
+    def kept_before(self, revision: int) -> int:
+        """If a failover has discarded ``revision``, return the last one that it kept; else 0."""
+        return next((before for before, last in self.gaps if before < revision < last), 0)
+
     def count_after(self, revision: int) -> int:
         """Count the revisions after ``revision`` that were not skipped."""
         skipped = sum(max(0, last - max(before, revision)) for before, last in self.gaps)

@@ -43,6 +43,7 @@ __all__ = ["ClusterConnection", "now"]
 T = TypeVar("T")
 _log = logging.getLogger("coordinator_sdk")
 
+LOST_COMMITS = "a database failover has lost changes that this client had seen"
 SLOW_MESSAGE_SECONDS = 0.25
 """A message that takes longer to arrive shows that calls wait for the link, not for the member."""
 TICK_SECONDS = 0.25
@@ -625,6 +626,11 @@ class ClusterConnection(LoopBound):
         self._rotation.note_greeting(result.endpoints)
         self.heartbeat.is_indirect = self._rotation.is_indirect(self.endpoint)
         self.standby.resume(result)
+        if result._has_lost(self.conversation.observed_revision):
+            # A session may now hold what the program has released, or lack what it has acquired.
+            self.conversation.observed_revision = 0
+            _log.warning(LOST_COMMITS)
+            self.renewals.lose_all(LOST_COMMITS)
         self.renewals.resume(at)
         self.heartbeat.heard(at)
         if self._ready is not None and not self._ready.done():

@@ -53,7 +53,7 @@ from .failures import FORGOTTEN, refusal_error, timeout_error, unknown_if_in_dou
 from .heartbeat import QUIET_SECONDS_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from msgspec import Raw, Struct
 
@@ -93,6 +93,8 @@ class Conversation:
         client: The id that the cluster gave this client; 0 before the first greeting.
         cluster: The id of the cluster; 0 before the first greeting.
         revision: The highest revision seen.
+        observed_revision: The highest revision of an answer or a stream item that the program may
+            have acted on. If a database failover loses it, the client gives up its sessions.
         header: The header of the last frame.
         greeted: Whether the greeting was answered on this connection, so that requests may be sent.
         is_registered: Whether changes may be sent on this connection, once there is a leader.
@@ -112,7 +114,8 @@ class Conversation:
         "_policy", "_random", "_read_ids", "_streams", "_taken_from", "_to_resend",
         "_unhindered_since", "_window", "announced_endpoints",
         "client", "cluster", "give_up", "greeted", "header", "is_batch_limited", "is_forgotten",
-        "is_registered", "last_error", "no_leader", "queue", "reauth", "revision", "window_max",
+        "is_registered", "last_error", "no_leader", "observed_revision", "queue", "reauth",
+        "revision", "window_max",
     )  # fmt: skip
 
     greeted: bool
@@ -124,6 +127,7 @@ class Conversation:
         self.client: int = 0
         self.cluster: int = 0
         self.revision: int = 0
+        self.observed_revision: int = 0
         self.header: Header = Header(0, 0, 0, 0)
         self.greeted = self.is_registered = self.is_forgotten = False
         self.no_leader: Callable[[float], NoLeader | None] = lambda now: None
@@ -226,7 +230,7 @@ class Conversation:
 
     # ------------------------------------------------------------- receiving
 
-    def receive(self, header: Header, items: Iterable[Item], now: float) -> None:
+    def receive(self, header: Header, items: Sequence[Item], now: float) -> None:
         """Handle a frame.
 
         Args:
@@ -240,6 +244,8 @@ class Conversation:
         self.header = header
         if header.revision > self.revision:
             self.revision = header.revision
+        if header.revision > self.observed_revision and self._reveals_state(items):
+            self.observed_revision = header.revision
         pop = self._calls.pop
         for item in items:
             if isinstance(item, Result):
@@ -274,6 +280,20 @@ class Conversation:
                     self.receive(header, [_reassembled(whole)], now)
             else:  # a closing notice
                 self.announced_endpoints = item.endpoints
+
+    def _reveals_state(self, items: Sequence[Item]) -> bool:
+        """Whether a frame counts for `observed_revision`; the answers to heartbeats do not."""
+        # Only a registration is sure to report a failover. A higher revision must not hide it.
+        if not (self.greeted and self.is_registered):
+            return False
+        for item in items:
+            if isinstance(item, (Result, Failure)):
+                call = self._calls.get(item.id)
+                if call is not None and call.mode != NO_RETRY:
+                    return True
+            elif isinstance(item, StreamItem):
+                return True
+        return False
 
     def _stream_answered(self, stream: ClientStream[Any], item: Result, value: Any) -> None:
         if not stream.done():

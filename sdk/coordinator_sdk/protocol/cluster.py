@@ -47,6 +47,13 @@ class Hello(RepeatableRequest["HelloResult"], tag="hello"):
     features: list[str] = []
 
 
+class RevisionJump(Struct, array_like=True):
+    """The revisions on both sides of a database failover; it has lost any commit between them."""
+
+    before: int
+    after: int
+
+
 class HelloResult(Struct, array_like=True):
     """Answer to `Hello`. ``resumed`` is False if the client's id was new or unknown.
 
@@ -56,6 +63,8 @@ class HelloResult(Struct, array_like=True):
     none, and ``reached`` lists the other members that it is connected to. The client is then not
     registered, whatever ``client`` says: this connection may only read, and changes need a new
     greeting by a member that has a leader.
+
+    ``revision_jumps`` describes the latest failovers of the database that keeps a shared log.
     """
 
     version: int
@@ -71,6 +80,11 @@ class HelloResult(Struct, array_like=True):
     max_in_flight: int = 256
     leaderless_ms: int = 0
     reached: list[Id] = []
+    revision_jumps: list[RevisionJump] = []
+
+    def _has_lost(self, revision: int) -> bool:
+        """Return whether a database failover has lost a revision."""
+        return any(jump.before < revision < jump.after for jump in self.revision_jumps)
 
 
 class SilentMembers(Struct, array_like=True, tag="silent_members"):

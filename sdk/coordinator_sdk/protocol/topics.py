@@ -24,6 +24,8 @@ LAST = "last"
 
 SELECTING = "selecting"
 """Feature of members that can start at a time or at the last messages, and filter by headers."""
+LOST_MESSAGES = "lost_messages"
+"""Feature of members that know ``message_revision`` in `TopicSubscribe`."""
 RESUMING = "resuming"
 """Feature of members that report every gap to a subscription that resumes by revision."""
 
@@ -140,10 +142,11 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
 
     With ``headers``, only messages that have all of them are sent.
 
-    Two more fields are used for resuming. ``seen_revision`` is the revision up to which
+    Three more fields are used for resuming. ``seen_revision`` is the revision up to which
     it has received all matching messages, so ``after`` need not list every topic.
     ``ready_revision`` is the revision of its first ``ready`` item: the removal of an unsent
-    message after that revision is reported.
+    message after that revision is reported. ``message_revision`` is the revision of the last
+    message that it has received: if a database failover has lost that, it gets a gap or an error.
     """
 
     namespace: str
@@ -157,6 +160,7 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
     headers: dict[str, str] = {}
     seen_revision: int = 0
     ready_revision: int = 0
+    message_revision: int = 0
 
 
 class TopicGet(RepeatableRequest["TopicInfo"], tag="topics.get"):

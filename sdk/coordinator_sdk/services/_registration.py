@@ -578,9 +578,13 @@ class Registration(WarnsIfUnused):
                 result = await self._link.call(request)
             except NotHeld as error:
                 holder = int(error.details.get("session", "0"), 16)
-                if holder not in self._sessions_tried or holder == renews:
+                # The holder may be an earlier attempt that got no answer, or a predecessor that a
+                # database failover has brought back.
+                hello = self._link.hello
+                is_undone = hello is not None and hello._has_lost(self.revision)
+                if holder == renews or not (holder in self._sessions_tried or is_undone):
                     raise
-                renews = holder  # an earlier attempt that got no answer
+                renews = holder
                 continue
             # Before format 6 a registration carries no reason, so the report has to follow.
             self._sent, self._sent_revision = None if reason else report, result.revision
@@ -635,6 +639,8 @@ class Registration(WarnsIfUnused):
         session = self._session
         if self.state != REGISTERED or session is None or revision < self.revision:
             return
+        if not self._link.conversation.is_registered:
+            return  # A failover may be the cause. The next greeting tells, and reopens the watch.
         if instance is None:
             if self._removal_task is None or self._removal_task.done():
                 self._removal_task = self._link.loop.create_task(self._check_removal(session))

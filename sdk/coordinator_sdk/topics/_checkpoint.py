@@ -32,6 +32,8 @@ class Checkpoint(msgspec.Struct):
         revision: All matching messages up to here were read.
         after: The positions that the first run was given, for as long as they override the start.
         recent: The positions in the topics that were read last.
+        message_revision: The revision of the last message that was read, which shows whether a
+            database failover has lost it. Checkpoints of 0.11.0 lack it.
     """
 
     cluster: str
@@ -44,6 +46,7 @@ class Checkpoint(msgspec.Struct):
     revision: _Count
     after: dict[str, _Count]
     recent: dict[str, _Count]
+    message_revision: _Count = 0
 
 
 def restore(saved: object, body: topics.TopicSubscribe) -> Checkpoint:
@@ -57,6 +60,7 @@ def restore(saved: object, body: topics.TopicSubscribe) -> Checkpoint:
             raise invalid(f"it belongs to a subscription with {name}={getattr(state, name)!r}")
     body.start, body.position = state.start, state.position
     body.ready_revision = state.ready_revision
+    body.message_revision = state.message_revision
     body.after = state.recent | state.after
     start_revision = state.position if state.start in (topics.REVISION, topics.LAST) else 0
     if state.start == topics.TIME and state.after:
@@ -71,47 +75,83 @@ def invalid(reason: str) -> InvalidRequest:
     return InvalidRequest(f"checkpoint: {reason}", field="checkpoint")
 
 
+class _Message(msgspec.Struct, gc=False):
+    """A message; like every step, it is passed once ``due`` messages have been read."""
+
+    due: int
+    topic: str
+    sequence: int
+    revision: int
+
+
+class _Gap(msgspec.Struct, gc=False):
+    """A skipped gap, after which the topic's position is ``sequence``."""
+
+    due: int
+    topic: str
+    sequence: int
+
+
+class _Report(msgspec.Struct, gc=False):
+    """A progress report, which follows all matching messages up to ``revision``."""
+
+    due: int
+    revision: int
+
+
 class ReadProgress:
     """Moves a checkpoint past messages, gaps and progress reports as the reader passes them."""
 
     def __init__(self, state: Checkpoint) -> None:
         self.state = state
         self._received = 0
-        self._steps: deque[tuple[int, int, str, int]] = deque()
-        """For each: how many messages must have been read, a revision, a topic and its position."""
+        self._steps: deque[_Message | _Gap | _Report] = deque()
 
     def add_message(self, message: topics.TopicMessage) -> None:
-        """Record a message that was buffered; more of its revision may follow."""
+        """Record a message that was buffered."""
         self._received += 1
-        self._steps.append((self._received, message.revision - 1, message.topic, message.sequence))
+        step = _Message(self._received, message.topic, message.sequence, message.revision)
+        self._steps.append(step)
 
     def add_gap(self, gap: topics.TopicGap) -> None:
         """Record a gap that was skipped."""
-        self._steps.append((self._received, -1, gap.topic, gap.first_sequence - 1))
+        self._steps.append(_Gap(self._received, gap.topic, gap.first_sequence - 1))
 
     def add_progress(self, revision: int) -> None:
         """Record a progress report, in place of one that directly precedes it."""
-        if self._steps and not self._steps[-1][2]:
-            revision = max(revision, self._steps.pop()[1])
-        self._steps.append((self._received, revision, "", 0))
+        if self._steps and isinstance(last := self._steps[-1], _Report):
+            last.revision = max(last.revision, revision)
+        else:
+            self._steps.append(_Report(self._received, revision))
 
     def advance(self, unread: int) -> None:
         """Move the checkpoint up to the last ``unread`` messages."""
         state, steps, recent = self.state, self._steps, self.state.recent
         read = self._received - unread
-        while steps and steps[0][0] <= read:
-            _, revision, topic, sequence = steps.popleft()
-            if revision > state.revision:
-                if state.revision < state.ready_revision <= revision:
-                    # From here on, a given position matters only below a starting sequence.
-                    first = state.position if state.start == topics.SEQUENCE else 0
-                    state.after = {name: at for name, at in state.after.items() if at < first}
-                state.revision = revision
-                while len(recent) > RECENT_KEPT:
-                    del recent[next(iter(recent))]
-            if topic in state.after:
-                state.after[topic] = sequence
-            is_excess_gap = revision < 0 and len(recent) >= GAP_POSITIONS_MAX
-            if topic and (topic in recent or not is_excess_gap):
-                recent.pop(topic, None)
-                recent[topic] = sequence
+        while steps and steps[0].due <= read:
+            step = steps.popleft()
+            if isinstance(step, _Report):
+                self._pass_revision(step.revision)
+                continue
+            if isinstance(step, _Message):
+                self._pass_revision(step.revision - 1)  # More of its own revision may follow.
+                state.message_revision = step.revision
+            if step.topic in state.after:
+                state.after[step.topic] = step.sequence
+            is_excess_gap = isinstance(step, _Gap) and len(recent) >= GAP_POSITIONS_MAX
+            if step.topic in recent or not is_excess_gap:
+                recent.pop(step.topic, None)
+                recent[step.topic] = step.sequence
+
+    def _pass_revision(self, revision: int) -> None:
+        """Record that all messages up to a revision were read, and drop the positions it covers."""
+        state = self.state
+        if revision <= state.revision:
+            return
+        if state.revision < state.ready_revision <= revision:
+            # From here on, a given position matters only below a starting sequence.
+            first = state.position if state.start == topics.SEQUENCE else 0
+            state.after = {name: at for name, at in state.after.items() if at < first}
+        state.revision = revision
+        while len(state.recent) > RECENT_KEPT:
+            del state.recent[next(iter(state.recent))]

@@ -50,7 +50,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self.body = body
         self.point = ResumePoint(body)
         self._progress = ReadProgress(checkpoint or self.point.first_checkpoint())
-        self.cluster_id: Callable[[], int] = int
+        self.cluster_id: Callable[[], int] = lambda: 0
         self.credit = self._credit_max = max(1, credit)
         self.gaps = gaps
         self.on_gap = on_gap

@@ -54,11 +54,13 @@ class ResumePoint:
         positions: The last sequence received, by topic; the most recently active topic is last.
         seen_revision: The revision up to which all matching messages were received; 0 while that
             revision cannot replace the start.
+        message_revision: The revision of the last message received; 0 before the first.
     """
 
     def __init__(self, body: topics.TopicSubscribe) -> None:
         self.positions = dict(body.after)
         self.seen_revision = body.seen_revision
+        self.message_revision = body.message_revision
         self._body = body
         self._start, self._position = body.start, body.position
         self._ready_revision = body.ready_revision
@@ -92,6 +94,7 @@ class ResumePoint:
     def advance(self, item: topics.TopicMessages) -> bool:
         """Advance `seen_revision` to before an item's messages; return whether it has moved."""
         if item.messages:
+            self.message_revision = max(self.message_revision, item.messages[-1].revision)
             seen = item.revision - 1  # More messages of the item's own revision may follow.
         else:
             seen = item.revision
@@ -201,6 +204,7 @@ class ResumePoint:
             after=after,
             credit=credit,
             seen_revision=seen_revision,
+            message_revision=self.message_revision,
             ready_revision=self._ready_revision,
         )
 

@@ -22,13 +22,16 @@ export interface Checkpoint {
   revision: number;
   after: Record<string, number>;
   recent: Record<string, number>;
+  /** Checkpoints of 0.11.0 lack it. */
+  message_revision?: number;
 }
 
 /** Check that a saved value is a checkpoint of the same subscription as `own`. */
 export function checkCheckpoint(saved: Checkpoint, own: Checkpoint): void {
   const fields = Object.keys(own) as (keyof Checkpoint)[];
   const hasFields = fields.every((name) => saved[name] !== null && typeof saved[name] === typeof own[name]);
-  const counts = [saved.position, saved.ready_revision, saved.revision, ...Object.values({ ...saved.recent, ...saved.after })];
+  const revisions = [saved.ready_revision, saved.revision, saved.message_revision ?? 0];
+  const counts = [saved.position, ...revisions, ...Object.values({ ...saved.recent, ...saved.after })];
   if (!hasFields || !counts.every((count) => Number.isSafeInteger(count) && count >= 0)) {
     throw invalid("checkpoint", "must be the checkpoint of a subscription");
   }
@@ -53,6 +56,8 @@ interface Step {
 export class ReadProgress {
   /** All messages up to here were read. */
   revision: number;
+  /** The revision of the last message that was read, which shows whether a database failover has lost it. */
+  messageRevision: number;
   /** The positions that the first run was given, for as long as they override the start. */
   readonly after: Map<string, number>;
   /** The positions in the topics that were read last. */
@@ -63,6 +68,7 @@ export class ReadProgress {
 
   constructor(saved: Checkpoint) {
     this.revision = saved.revision;
+    this.messageRevision = saved.message_revision ?? 0;
     this.after = new Map(Object.entries(saved.after));
     this.recent = new Map(Object.entries(saved.recent));
     this.#firstSequence = saved.start === "sequence" ? saved.position : 0;
@@ -93,6 +99,7 @@ export class ReadProgress {
         }
       }
       if (!topic) continue;
+      if (revision >= 0) this.messageRevision = revision + 1;
       if (after.has(topic)) after.set(topic, sequence);
       const isExcessGap = revision < 0 && recent.size >= GAP_POSITIONS_MAX;
       if (recent.delete(topic) || !isExcessGap) recent.set(topic, sequence);

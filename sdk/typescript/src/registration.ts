@@ -65,6 +65,8 @@ export class KeptRegistration implements Registration {
   #report: { status: string; reason: string };
   /** The revision of its last own change. */
   #revision = 0;
+  /** The revision of its last registration. */
+  #registeredRevision = 0;
   /** The end of the line of requests, which are sent one at a time to keep their order. */
   #turn: Promise<unknown> = Promise.resolve();
   #detach: () => void = ignore;
@@ -163,7 +165,7 @@ export class KeptRegistration implements Registration {
           report: this.#report,
           incarnation: this.#incarnation,
         });
-        this.#revision = revision;
+        this.#revision = this.#registeredRevision = revision;
         this.#renews = session.id;
         this.#sessionIds = new Set([session.id]);
         if (session.alive && !this.signal.aborted) return this.#attach(session);
@@ -184,9 +186,10 @@ export class KeptRegistration implements Registration {
       this.#renews = undefined;
       this.#sessionIds.clear();
     } else if (hasCode(error, "not_held")) {
-      // The holder may be an earlier attempt that got no answer.
+      // The holder may be an earlier attempt that got no answer, or a predecessor that a database failover has brought back.
       const holder = String(error.details.session);
-      if (!this.#sessionIds.has(holder) || holder === this.#renews) return false;
+      const isUndone = this.#pool.connection._hasLost(this.#registeredRevision);
+      if (holder === this.#renews || !(this.#sessionIds.has(holder) || isUndone)) return false;
       this.#renews = holder;
     } else return false;
     return true;

@@ -285,6 +285,10 @@ export class SessionPool {
       for (const session of this.#live) shortest = Math.min(shortest, session.ttlMs);
       return shortest;
     };
+    // A session may now hold what the program has released, or lack what it has acquired.
+    this.connection._onLostCommits = () => {
+      for (const session of [...this.#live]) session.lose("a database failover has lost changes that this client had seen");
+    };
   }
 
   /** Aborts with `client_closed` when the client begins to close. */

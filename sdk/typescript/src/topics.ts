@@ -138,6 +138,8 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
   #readyRevision = 0;
   /** The revision up to which all messages were received; 0 while it can't replace the start. */
   #seenRevision = 0;
+  /** The revision of the last message received; 0 before the first. */
+  #messageRevision: number;
   /** The name of the saved entry that keeps a member from suspecting gaps in topics that it has forgotten. */
   readonly #progressKey: string;
   /** The seen revision of an earlier run; 0 if it saved none. */
@@ -189,6 +191,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
       this.#isAheadOfPositions = true;
     }
     this.#progress = new ReadProgress(this.#origin);
+    this.#messageRevision = this.#progress.messageRevision;
   }
 
   params(credit: number): Params<"topics.subscribe"> {
@@ -207,6 +210,8 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
       position: this.#position,
       after: Object.fromEntries(after),
       seen_revision: seenRevision,
+      // An older member would refuse the field.
+      message_revision: this.#connection.hello?.features.includes("lost_messages") ? this.#messageRevision : undefined,
       ready_revision: this.#readyRevision,
     };
   }
@@ -224,6 +229,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     // More messages of the item's own revision may still follow.
     this.#advance(item.messages.length ? item.revision - 1 : item.revision);
     for (const message of item.messages) {
+      this.#messageRevision = Math.max(this.#messageRevision, message.revision);
       const position = this.#positions.get(message.topic) ?? 0;
       if (message.sequence <= position) continue;
       this.#positions.delete(message.topic);
@@ -250,6 +256,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
       revision: this.#progress.revision,
       after: Object.fromEntries(this.#progress.after),
       recent: Object.fromEntries(this.#progress.recent),
+      message_revision: this.#progress.messageRevision,
     };
   }
 
@@ -409,7 +416,7 @@ function describeGap({ topic, firstSequence, afterSequence }: Gap): string {
     return `messages may have been missed: topics that match "${topic}" may have been deleted, and the cluster no longer knows their last messages`;
   }
   return afterSequence > last
-    ? `topic "${topic}" was restored or recreated: its last message is ${last}, but message ${afterSequence} was already received`
+    ? `topic "${topic}" went back to message ${last}, but message ${afterSequence} was already received: the topic was restored or recreated, or a failover lost messages`
     : `messages ${afterSequence + 1} to ${last} of topic "${topic}" were removed by retention or a restore, or may have been deleted with the topic`;
 }
 

@@ -124,6 +124,11 @@ class MemoryLog:
         self._require_open()
         return self.system.append(name, seen, data, timeline)
 
+    @property
+    def timeline(self) -> int:
+        """See `SharedLog.timeline`."""
+        return self.system.timeline
+
     async def has_failed_over(self, timeline: int) -> bool:
         """See `SharedLog.has_failed_over`."""
         return self.system.timeline > timeline

@@ -134,7 +134,7 @@ class SharedOrder:
         self._end_query = EndQuery()
         self._is_caught_up = False
         self._timeline: int
-        """The log's timeline as of the last append."""
+        """The log's timeline as of the last append or query for its end."""
         self._duty_term = 0
         """The last term that began with this very process on duty. A term of an earlier process
         with the same id does not count: this process's clock means nothing there."""
@@ -213,6 +213,11 @@ class SharedOrder:
         self._claimed_term = 0
         return self._outgoing.make(batch, self._validator.place, self._timeline)
 
+    def note_timeline(self, timeline: int) -> None:
+        """Report the timeline on which a query found the end of the log, before its `answer`."""
+        if can_raise(self._replica.machine):  # A new cluster needs reads to reach that format.
+            self._timeline = timeline
+
     def answer(self, request: LogRequest, answer: Appended | int | LogError) -> None:
         """Report the result of a request: once for each, in any order.
 
@@ -245,7 +250,16 @@ class SharedOrder:
                 self.liveness.resume(self._replica.now_ms)
                 self._clock.start_leading(self._replica.now_ms)
                 self._update_duty()
-            self._replica.readable(self._validator.place.index)
+            if not self._holds_reads:  # Otherwise, the replica asks again.
+                self._replica.readable(self._validator.place.index)
+
+    @property
+    def _holds_reads(self) -> bool:
+        """Whether reads wait for the raise of the revision, which tells clients what was lost.
+
+        They do after a failover, unless nothing can be written.
+        """
+        return is_raise_pending(self._replica.machine, self._timeline) and not self.is_full
 
     # ------------------------------------------------------------ batches from the log
 
@@ -514,13 +528,8 @@ class SharedOrder:
         self._replica.refuse(proposal, InvalidRequest(text))
 
     def ask_read_index(self) -> bool:
-        """Query the end of the log; False if a query is in flight or has just failed.
-
-        After a failover, reads wait for the raise of the revision, unless nothing can be written.
-        """
-        if is_raise_pending(self._replica.machine, self._timeline) and not self.is_full:
-            return False
-        return self._end_query.ask(self._replica.now_ms)
+        """Query the end of the log; False if a query is in flight or has just failed."""
+        return not self._holds_reads and self._end_query.ask(self._replica.now_ms)
 
     def turn(self) -> Effects:
         """Finish the applied batches; there is nothing to store or to send."""

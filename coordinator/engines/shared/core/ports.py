@@ -146,6 +146,10 @@ class SharedLog(Protocol):
     async def end(self) -> int:
         """Return the last position, including all appends acknowledged before this call."""
 
+    @property
+    def timeline(self) -> int:
+        """The log's timeline when `end` last returned; see `Appended.timeline`."""
+
     async def has_failed_over(self, timeline: int) -> bool:
         """Return whether the log has moved on from a timeline; see `Appended.timeline`."""
 

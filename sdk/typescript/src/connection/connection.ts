@@ -98,6 +98,8 @@ export type ParamsSource<K extends Operation> = Params<K> | (() => Params<K>);
 export class Connection {
   /** Returns the shortest TTL that depends on this connection; failures are detected in time to save it. */
   shortestTtlMs: () => number = () => Infinity;
+  /** Called when a database failover has lost changes that this client had seen. @internal */
+  _onLostCommits: () => void = ignore;
 
   readonly #options: ConnectionOptions;
   readonly #endpoints: Endpoints;
@@ -117,6 +119,8 @@ export class Connection {
   #client = NO_ID;
   #cluster = NO_ID;
   #revision = 0;
+  /** The highest revision of an answer or a stream item that the program may have acted on. */
+  #observedRevision = 0;
   /** These three are times of `performance.now`, which is never ahead of the member's clock. */
   #heardAt = 0;
   #pingedAt = 0;
@@ -423,6 +427,11 @@ export class Connection {
     this.#leaveAt = Infinity;
     this.#header = header;
     this.#observe(this.endpoint, message);
+    const revealsState = message.type === "item" || ("id" in message && this.#conversation.revealsState(message.id));
+    // Only a registration is sure to report a failover. A higher revision must not hide it.
+    if (revealsState && !this.#hello?.leaderless_ms) {
+      this.#observedRevision = Math.max(this.#observedRevision, header.revision);
+    }
 
     if (message.type === "result") this.#conversation.onResult(message.id, message.result, message.revision);
     else if (message.type === "item") this.#conversation.onItem(message.id, message.item);
@@ -577,7 +586,7 @@ export class Connection {
     } catch (error) {
       if (!hasCode(error, "cluster_mismatch") || !this.#options.followCluster) throw error;
       this.#client = this.#cluster = NO_ID;
-      this.#revision = 0;
+      this.#revision = this.#observedRevision = 0;
       throw lost(error.message);
     }
   }
@@ -600,6 +609,16 @@ export class Connection {
     this.#conversation.onGreeted();
     this.#setState("connected", undefined);
     this.#flushSoon();
+    if (this._hasLost(this.#observedRevision)) {
+      this.#observedRevision = 0;
+      this._onLostCommits();
+    }
+  }
+
+  /** Whether the greeting says that a database failover has lost a revision. @internal */
+  _hasLost(revision: number): boolean {
+    const jumps = this.#hello?.revision_jumps ?? []; // Members before 0.12.0 send none.
+    return jumps.some(({ before, after }) => before < revision && revision < after);
   }
 
   /** Fail over to the standby, even if it is still opening, or else to the next endpoint. */

@@ -245,6 +245,12 @@ export class Conversation {
     return op === "auth.login" || op === "auth.reauthenticate";
   }
 
+  /** Whether an id is that of a request whose answer tells the program about the cluster's state, unlike a heartbeat. */
+  revealsState(id: number | null): boolean {
+    const request = id === null ? undefined : this.#byId.get(id)?.request;
+    return request !== undefined && request.mode !== "once";
+  }
+
   /** Stop tracking a call and its stream. */
   remove(call: Call): void {
     this.#enter(call, "ended");

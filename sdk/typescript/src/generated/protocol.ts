@@ -906,6 +906,7 @@ export interface HelloResult {
   max_in_flight: number;
   leaderless_ms: number;
   reached: Id[];
+  revision_jumps: RevisionJump[];
 }
 
 export interface Identity {
@@ -1907,6 +1908,11 @@ export interface RevisionAtResult {
   now_ms: number;
 }
 
+export interface RevisionJump {
+  before: number;
+  after: number;
+}
+
 export interface RoleAdd {
   role: string;
 }
@@ -2741,6 +2747,7 @@ export interface TopicSubscribe {
   headers?: Record<string, string>;
   seen_revision?: number;
   ready_revision?: number;
+  message_revision?: number;
 }
 
 export interface TopicSubscribers {
