@@ -202,6 +202,7 @@ class Client(AsyncOnly, ExplainsAttributes):
             )
         self._spread = spread
         self._grace = to_seconds(grace, "grace")
+        _check_retry(retry)
         self._policy = (retry or RetryPolicy())._with_timeout(timeout)
         if timeout not in (RetryPolicy().deadline, self._policy.deadline):
             warn_of_override("timeout=", "the deadline of retry=")
@@ -467,6 +468,14 @@ class Client(AsyncOnly, ExplainsAttributes):
         state = "closed" if self.closed else "connected" if self.connected else "not connected"
         urls = ", ".join(repr(endpoint.url) for endpoint in self._endpoints)
         return f"<Client {urls} {state}>"
+
+
+def _check_retry(retry: object) -> None:
+    """Refuse what cannot work; a false value means the default, and a proxy of a policy works."""
+    if retry and (isinstance(retry, type) or not hasattr(retry, "_with_timeout")):
+        raise InvalidRequest(
+            f"retry: expected RetryPolicy(...) or None, got {retry!r}", field="retry"
+        )
 
 
 def _dereference(reference: weakref.ref[Client]) -> Client:

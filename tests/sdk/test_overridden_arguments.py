@@ -4,10 +4,11 @@ import copy
 import pickle
 from dataclasses import astuple, replace
 from datetime import timedelta
+from typing import Any
 
 import pytest
 
-from coordinator_sdk import Client, RetryPolicy
+from coordinator_sdk import Client, InvalidRequest, RetryPolicy, sync
 from coordinator_sdk._base.arguments import warn_of_override
 
 
@@ -69,3 +70,16 @@ async def test_a_session_overrides_the_ttl_with_a_warning(
         for ttl, warnings in [(20, 0), (timedelta(seconds=20), 0), (5, 1), (6, 1)]:
             async with client.locks.lock("name", session=session, ttl=ttl):
                 assert len(caplog.records) == warnings
+
+
+@pytest.mark.parametrize("kind", [Client, sync.Client])
+@pytest.mark.parametrize("retry", [3, True, {"deadline": 5}, RetryPolicy])
+def test_a_retry_that_is_no_policy_is_refused(kind: Any, retry: Any) -> None:
+    with pytest.raises(InvalidRequest, match=RetryPolicy.__name__) as refusal:
+        kind(retry=retry)
+    assert refusal.value.details["field"] == "retry"
+
+
+@pytest.mark.parametrize("retry", [0, False, {}])
+def test_a_false_retry_means_the_default(retry: Any) -> None:
+    assert Client(retry=retry)._link.policy == RetryPolicy()
