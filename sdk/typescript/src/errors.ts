@@ -96,3 +96,14 @@ export function invalid(field: string, rule: string): CoordinatorError {
 
 /** Discard a value or an error. */
 export function ignore(): void {}
+
+/** Call the program's callback. Its exception is thrown later, so that it cannot interrupt the client's own work. */
+export function isolated(callback: () => void): void {
+  try {
+    callback();
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
+  }
+}

@@ -294,3 +294,29 @@ for (const code of ["permission_denied", "exhausted"] as const) {
     await assert.rejects(release(), { code: "lock_lost", message: code === "exhausted" ? /stuck/ : /refused/ });
   });
 }
+
+test("a loss reaches every holder, although the program's callbacks throw", async (t) => {
+  const [direct, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const uncaught = new Set<string>();
+  process.setUncaughtExceptionCaptureCallback((error) => uncaught.add(error.message));
+  t.after(() => process.setUncaughtExceptionCaptureCallback(null));
+  const handlers = { item: () => assert.fail("item"), ended: () => assert.fail("ended") };
+  client.connection.stream("services.watch", { namespace: "default", service: name }, handlers);
+  await until(() => uncaught.has("item"));
+  const session = await client.sessions.open({ ttlMs: 600_000 });
+  const holders = [await hold(client, name, { session }), await hold(client, unique(), { session })];
+  for (const { lock } of holders) lock.signal.addEventListener("abort", () => assert.fail("abort"));
+  const unsubscribe = client.connection.subscribe(() => assert.fail("state"));
+
+  proxy.cut("down");
+  await direct.connection.call("sessions.close", { session: session.id });
+  proxy.cut();
+
+  for (const { lock, release } of holders) {
+    await aborted(lock.signal);
+    await assert.rejects(release(), { code: "lock_lost" });
+  }
+  unsubscribe();
+  assert.equal(await client.locks.request(name, (lock) => lock.held), true);
+  assert.deepEqual([...uncaught].sort(), ["abort", "ended", "item", "state"]);
+});

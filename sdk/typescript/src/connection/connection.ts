@@ -1,6 +1,6 @@
 /** A connection to the cluster that outlives any single socket: failover, retries and authentication. */
 
-import { CoordinatorError, hasCode, ignore, invalid } from "../errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isolated } from "../errors.ts";
 import { CHANGES, SENT_ONCE } from "../generated/protocol.ts";
 import { hasOrigin, type WebSocketFactory } from "../platform.ts";
 import { afterRunning, backoff, blockedLoop, checkDuration, now, type Timer } from "../time.ts";
@@ -302,9 +302,10 @@ export class Connection {
       ...this.#describe(op, params, options),
       mode: modeOf(op),
       resumes: options.resumes,
-      resolve: (result, revision) => (isCancelled ? cancel() : handlers.opened?.(result as Result<K>, revision)),
-      item: (item) => isCancelled || handlers.item(item as Item<K>),
-      reject: (error) => isCancelled || handlers.ended(error as CoordinatorError),
+      resolve: (result, revision) =>
+        isCancelled ? cancel() : isolated(() => handlers.opened?.(result as Result<K>, revision)),
+      item: (item) => isCancelled || isolated(() => handlers.item(item as Item<K>)),
+      reject: (error) => isCancelled || isolated(() => handlers.ended(error as CoordinatorError)),
     });
     return {
       credit: (amount) => {
@@ -418,7 +419,7 @@ export class Connection {
     const { header } = message;
     if (header.cluster === this.#cluster) this.#revision = Math.max(this.#revision, header.revision);
     if (message.type === "closing") this.#learn([endpoint, ...message.endpoints]);
-    this.#options.onHeader?.(header);
+    isolated(() => this.#options.onHeader?.(header));
   }
 
   #onMessage(message: ServerMessage): void {
