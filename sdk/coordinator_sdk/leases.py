@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
+from typing import TYPE_CHECKING
 
 from ._base.arguments import Duration, check_ttl, to_milliseconds
 from ._base.unused_warnings import warn_if_unused
 from ._connection.calls import LEAVE_SECONDS
 from ._connection.clock import now
+from ._connection.loop_bound import LossEvent, is_handled, notice_expiry
 from ._connection.renewal import LOST, LeaseRenewals, Renewal
 from ._parts.pages import fetch_all_pages
 from ._parts.part import ClientPart
@@ -23,6 +24,9 @@ from .protocol.kv import (
     LeaseTimeToLive,
 )
 from .sessions import Opening, open_or_undo
+
+if TYPE_CHECKING:
+    import asyncio
 
 __all__ = ["Lease", "LeaseOpening", "Leases"]
 
@@ -39,16 +43,27 @@ class Lease:
     def __init__(self, leases: Leases, id: int, ttl: float) -> None:
         self.id = id
         self.ttl = ttl
-        self.lost: asyncio.Event = asyncio.Event()
+        self.lost: asyncio.Event = LossEvent(self)
         self._leases = leases
+        self._link = leases._link
         self._renewal: Renewal | None = None
 
     @property
     def state(self) -> str:
         """``connected``, ``suspended`` or ``lost``; ``idle`` if it is not kept alive."""
-        if self._renewal is None:
-            return LOST if self.lost.is_set() else "idle"
-        return self._renewal.state
+        return LOST if self.lost.is_set() else self._handled_state
+
+    @property
+    def _handled_state(self) -> str:
+        if is_handled(self.lost):
+            return LOST
+        return "idle" if self._renewal is None else self._renewal.state
+
+    def _notice_loss(self) -> str:
+        # The id of a revoked lease may be in use again, so its deadline must have no effect.
+        if self._renewal is None or is_handled(self.lost):
+            return ""
+        return notice_expiry(self._renewal, self._link)
 
     async def keepalive(self) -> float:
         """Renew it once, and return its new TTL in seconds.
@@ -92,13 +107,14 @@ class Lease:
         return self
 
     async def __aexit__(self, *exc: object) -> None:
-        if not self.lost.is_set():
+        self._link.handle_losses()
+        if not is_handled(self.lost):
             self._stop_renewing()  # without an answer it expires with its TTL
             with contextlib.suppress(CoordinatorError):
                 await self._leases._leave(self.id)
 
     def __repr__(self) -> str:
-        return f"<Lease {self.id:016x} ttl={self.ttl:g} {self.state}>"
+        return f"<Lease {self.id:016x} ttl={self.ttl:g} {self._handled_state}>"
 
 
 LeaseOpening = Opening[Lease]

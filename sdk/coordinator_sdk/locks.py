@@ -15,7 +15,7 @@ from ._base.unused_warnings import warn_if_unused
 from ._grants.callers import encloses, waits_for
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
-from ._grants.lost_locks import Loss, LostEvent
+from ._grants.lost_locks import Loss, ReentrantLossEvent
 from ._grants.time_limit import check_time_limit
 from .errors import (
     AcquireTimeout,
@@ -444,7 +444,7 @@ class ReentrantLock(Lock):
         """The objects that borrow the grant of this one."""
         self._enclosing_countdowns: list[Countdown | None] = []
         """The time limits of this object's enclosing levels, one for each reentry."""
-        self._lost_event = LostEvent()
+        self._lost_event = ReentrantLossEvent(self)
         self.lost: asyncio.Event = self._lost_event
         self._loss: Loss | None = None
 
@@ -475,13 +475,13 @@ class ReentrantLock(Lock):
         if outer._is_shared_now and not self.shared:
             raise self._deadlock_error(outer)
         is_borrowing = outer is not self and self._outer is not outer
-        if is_borrowing and (self._state != FREE or (self._blocks and self.reason_lost)):
+        if is_borrowing and (self._state != FREE or (self._blocks and self._reason_lost)):
             return False
         self._enclosing_countdowns.append(self._countdown)
         self._countdown = None
         if is_borrowing:
-            self._outer, self._state = outer, HELD
             self._session, self._owner, self._token = outer._session, outer._owner, outer._token
+            self._outer, self._state = outer, HELD
             self._forget_loss()
             outer._nested.append(self)
             self._set_countdown(self._time_limit)
@@ -501,9 +501,10 @@ class ReentrantLock(Lock):
             )
 
     def _forget_loss(self) -> None:
-        self._loss = self._lost_event.loss = None
+        self._loss = None
         self.lost.clear()
-        self.reason_lost = ""
+        self._reason_lost = ""
+        self._lost_event._set_loss(None)
 
     def _reset(self) -> None:
         self._forget_loss()
@@ -511,13 +512,14 @@ class ReentrantLock(Lock):
 
     def _exit_nested(self) -> bool:
         """Undo one reentry, and return whether there was one."""
+        self._handle_losses()
         if not self._enclosing_countdowns:
             return False
         self._set_countdown(None)
         self._countdown = self._enclosing_countdowns.pop()
         if self._outer is not None and not self._enclosing_countdowns:
             self._outer._nested.remove(self)
-            self._outer, self._state, self._token = None, FREE, 0
+            self._state, self._outer, self._token = FREE, None, 0
         return True
 
     def _objects_of_grant(self) -> list[ReentrantLock]:
@@ -529,19 +531,13 @@ class ReentrantLock(Lock):
         """Return the running time limits of this object's levels."""
         return [each for each in (*self._enclosing_countdowns, self._countdown) if each is not None]
 
-    def _expire_if_due(self) -> None:
-        for lock in self._objects_of_grant():
-            for countdown in lock._countdowns():
-                countdown.expire_if_due()
+    def _due_countdown(self) -> Countdown | None:
+        countdowns = [each for lock in self._objects_of_grant() for each in lock._countdowns()]
+        return next((each for each in countdowns if each.is_due), None)
 
-    def _is_held(self) -> bool:
-        self._expire_if_due()
-        return super()._is_held()
-
-    def guard(self) -> Guard:
-        """Return the proof that it is held, for `KV.put` and other writes."""
-        self._expire_if_due()
-        return super().guard()
+    def _notice_overrun(self) -> str:
+        outer = self._outer
+        return super()._notice_overrun() if outer is None else outer._notice_overrun()
 
     def _extend(self, seconds: float | None) -> None:
         for lock in self._objects_of_grant():
@@ -561,20 +557,21 @@ class ReentrantLock(Lock):
         locks = self._objects_of_grant()
         loss = Loss(self._caller, reason, blocks=sum(lock._blocks for lock in locks))
         for lock in locks:
+            lock._reason_lost = reason  # Other threads must see this before the time limits end.
             lock._loss = loss
         # The caller itself refers to this object, so as a key it would keep the entry alive.
         self._sessions._lost_locks[hash(self._caller), self._namespace, self.name] = loss
         self._drop_levels()
         self._lose_nested(reason)
         super()._lose(reason)
-        self._lost_event.loss = loss
+        self._lost_event._set_loss(loss)
 
     def _lose_nested(self, reason: str) -> None:
         nested, self._nested = self._nested, []
         for lock in nested:
+            lock._reason_lost = reason
             lock._drop_levels()
             lock._outer, lock._state = None, FREE
-            lock.reason_lost = reason
             lock.lost.set()
             if lock._body is not None:
                 lock._body.cancel(f"{self._full_name} was lost: {reason}")

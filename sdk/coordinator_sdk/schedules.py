@@ -18,6 +18,7 @@ from ._base.arguments import Duration, check_seconds, check_ttl, to_milliseconds
 from ._base.cancellations import count_cancellations
 from ._base.work import Work, error_text
 from ._connection.clock import now
+from ._connection.loop_bound import is_handled
 from ._grants.grants import Grant
 from ._limited_work import run_limited
 from ._parts.listing import Grants
@@ -172,12 +173,15 @@ class ScheduledRun(Grant):
         assert task is not None
         cancels = count_cancellations(task)
         try:
-            await run_limited(work.start(self), time_limit)
+            try:
+                await run_limited(work.start(self), time_limit)
+            finally:
+                self._handle_losses()  # Work that has stopped because of a loss has no result.
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and task.cancelling() > cancels:
                 raise  # Otherwise the cancellation came from within the function, and is a failure.
             self._result = (FAILED, error_text(error))
-            if not self.lost.is_set():
+            if not is_handled(self.lost):
                 _log.error("schedule %r: the run failed", self.name, exc_info=error)
         else:
             self._result = (DONE, "")

@@ -19,9 +19,10 @@ from ._base.arguments import (
     warn_of_override,
 )
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
-from ._connection.calls import LEAVE_SECONDS, call_for, note_failure
+from ._connection.calls import LEAVE_SECONDS, call_for, contained, note_failure
 from ._connection.connection import ClusterConnection, now
 from ._connection.events import describe_also_lost
+from ._connection.loop_bound import LossEvent, notice_expiry
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
 from ._parts.pages import fetch_all_pages
@@ -84,7 +85,7 @@ class Session:
         living: dict[int, Session],
     ) -> None:
         self.id = id
-        self.lost: asyncio.Event = asyncio.Event()
+        self.lost: asyncio.Event = LossEvent(self)
         self._link = link
         self.is_ended: bool = False
         self._is_closed = False
@@ -110,17 +111,20 @@ class Session:
     @property
     def state(self) -> str:
         """``connected``, ``suspended`` (no connection, but still alive) or ``lost``."""
-        return self._renewal.state
+        return LOST if self._notice_loss() else self._renewal.state
 
     @property
     def reason(self) -> str:
         """Why it was lost; empty until then."""
-        return self._renewal.reason
+        return self._notice_loss()
 
     @property
     def alive(self) -> bool:
         """Whether the session is certainly alive at this moment."""
-        return self._renewal.trusted(now())
+        return not notice_expiry(self._renewal, self._link)
+
+    def _notice_loss(self) -> str:
+        return notice_expiry(self._renewal, self._link)
 
     async def close(self) -> None:
         """Close the session, and release everything attached to it at once.
@@ -130,7 +134,8 @@ class Session:
         Raises:
             OutcomeUnknown: No answer came.
         """
-        if self.state == LOST:
+        self._link.handle_losses()
+        if self._renewal.state == LOST:
             return
         self.is_ended = self._is_closed = True
         self._link.renewals.remove(self.id)
@@ -200,10 +205,14 @@ class Session:
         self.lost.set()
         dependents, self._dependents = list(self._dependents), {}
         if not (self._is_closed or self._link.closing or self._link.closed):
-            self._report_loss([title for dependent in dependents if (title := dependent._title)])
-        moves = [dependent.session_lost(renewal.reason) for dependent in dependents]
+            with contained("reporting the loss of a session"):
+                self._report_loss([title for each in dependents if (title := each._title)])
+        moves = []
+        for dependent in dependents:
+            with contained("passing on the loss of a session"):
+                moves.append(dependent.session_lost(renewal.reason))
         if not self.is_ended:  # The cluster may still have the session; closing frees its grants.
-            self._moving = [move for move in moves if move is not None]
+            self._moving = [move for move in moves if asyncio.isfuture(move)]
             if self._moving:
                 self._link.renewals.migrating_ttls[self.id] = self.ttl
             for move in self._moving:
@@ -236,7 +245,7 @@ class Session:
             await self.close()
 
     def __repr__(self) -> str:
-        return f"<Session {self.id:016x} ttl={self.ttl:g} {self.state}>"
+        return f"<Session {self.id:016x} ttl={self.ttl:g} {self._renewal.state}>"
 
 
 T = TypeVar("T")

@@ -62,6 +62,7 @@ from ._blocking.with_blocks import (
     tracked_exit,
 )
 from ._blocking.wrappers import (
+    AskedAttribute,
     Attribute,
     Signal,
     SignalAttribute,
@@ -169,10 +170,10 @@ class Session(OpenedWrapper[_sessions.Session]):
 
     id = Attribute(int)
     ttl = Attribute(float)
-    state = Attribute(str)
-    reason = Attribute(str)
-    alive = Attribute(bool)
-    is_ended = Attribute(bool)
+    state = AskedAttribute(str)
+    reason = AskedAttribute(str)
+    alive = AskedAttribute(bool)
+    is_ended = AskedAttribute(bool)
     lost = SignalAttribute()
     close = closing(_sessions.Session.close)
 
@@ -183,7 +184,7 @@ class Lease(OpenedWrapper[_leases.Lease]):
 
     id = Attribute(int)
     ttl = Attribute(float)
-    state = Attribute(str)
+    state = AskedAttribute(str)
     lost = SignalAttribute()
     keepalive = blocking(_leases.Lease.keepalive)
     revoke = closing(_leases.Lease.revoke)
@@ -194,14 +195,14 @@ class Lease(OpenedWrapper[_leases.Lease]):
 class Registration(OpenedWrapper[_services.Registration]):
     """See `coordinator_sdk.services.Registration`."""
 
-    state = Attribute(str)
+    state = AskedAttribute(str)
     service = Attribute(str)
     instance = Attribute(str)
     status = Attribute(str)
     revision = Attribute(int)
     registrations = Attribute(int)
     gone = SignalAttribute()
-    reason_gone = Attribute(str)
+    reason_gone = AskedAttribute(str)
     set_status = blocking(_services.Registration.set_status)
     update = blocking(_services.Registration.update)
     drain = blocking(_services.Registration.drain)
@@ -218,11 +219,15 @@ class _HeldWrapper(SyncWrapper[HeldT], Generic[HeldT]):
     """Wraps something that is held with a fencing token: a lock, permits, a leadership, a run."""
 
     name = Attribute(str)
-    token = Attribute(int)
-    held = Attribute(bool)
+    token = AskedAttribute(int)
+    held = AskedAttribute(bool)
     lost = SignalAttribute()
-    reason_lost = Attribute(str)
-    check = in_loop(_Held.check)
+    reason_lost = AskedAttribute(str)
+
+    @documented_like(_Held.check)
+    def check(self) -> None:
+        """See the asynchronous method."""
+        self._portal.ask(self._inner.check)
 
     def guard(self) -> Guard:
         """Return the proof that it is held, for `KV.put` and other writes."""
@@ -245,13 +250,13 @@ class _GrantWrapper(_HeldWrapper[GrantT], EnteredWrapper[GrantT], Generic[GrantT
         return self
 
 
-class _HeldAttribute(Attribute[bool]):
+class _HeldAttribute(AskedAttribute[bool]):
     """The ``held`` attribute of a lock, which also records who has seen its loss."""
 
     def _value(self, wrapper: SyncWrapper[Any]) -> bool:
         is_held, inner = super()._value(wrapper), wrapper._inner
         if not is_held and inner._limited_holder is not None and not wrapper._portal.is_closed:
-            wrapper._portal.run_now(partial(inner._note_loss_seen_by, current_caller()))
+            inner._note_loss_seen_by(current_caller())
         return is_held
 
 

@@ -810,9 +810,7 @@ class Registration:
         """
     @property
     def state(self) -> str:
-        """``new``, ``registered``, ``lost`` (registering again), ``deregistered``, ``replaced``
-        (another process has the id now) or ``removed`` (by another client).
-        """
+        """``new``, ``registered``, ``lost``, ``deregistered``, ``replaced`` or ``removed``."""
     @property
     def status(self) -> str:
         """The status according to this process and its health check, regardless of operators."""

@@ -261,6 +261,14 @@ class Portal:
         sigterm.update()
         return work()
 
+    def ask(self, question: Callable[[], T]) -> T:
+        """Ask whether something is held, without waiting for the loop, which may be blocked.
+
+        A greenlet does wait, because that may be the only place where its work lets others run.
+        """
+        is_greenlet = _green.library() is not None and not _green.is_in_client_loop()
+        return self.run_now(question) if is_greenlet else self.run_here(question)
+
     # ------------------------------------------------------------- closing
 
     def close(self, grace: float | None = None) -> None:

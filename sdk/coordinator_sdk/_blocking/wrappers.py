@@ -297,6 +297,14 @@ class Attribute(Generic[T]):
         return cast("T", wrapper._read(self._name))
 
 
+class AskedAttribute(Attribute[T]):
+    """An attribute that tells whether the inner object is still held; see `Portal.ask`."""
+
+    def _value(self, wrapper: SyncWrapper[Any]) -> T:
+        read = partial(getattr, wrapper._inner, self._name)
+        return cast("T", read() if wrapper._portal.is_closed else wrapper._portal.ask(read))
+
+
 class Signal(SyncWrapper[Any]):
     """An `asyncio.Event` that threads can wait for, such as the loss of a lock."""
 

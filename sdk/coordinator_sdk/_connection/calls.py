@@ -5,6 +5,8 @@ Pure.
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import logging
 
 # ruff: noqa: TC004 - a call is never encoded, so nothing evaluates its annotations
@@ -15,8 +17,7 @@ from msgspec import Struct
 from ..errors import ClientError, CoordinatorError, NotApplied, PermissionDenied
 
 if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from msgspec import Raw
 
@@ -246,3 +247,13 @@ def log_crash(task: asyncio.Task[Any]) -> None:
     """Log the crash of a task that nobody awaits; asyncio does so only once it is collected."""
     if not task.cancelled() and (crash := task.exception()) is not None:
         _log.error("the client's task %r has crashed", task.get_name(), exc_info=crash)
+
+
+@contextlib.contextmanager
+def contained(action: str) -> Iterator[None]:
+    """Log an exception of the block instead of raising it; the block must not await."""
+    try:
+        yield
+    except (Exception, asyncio.CancelledError):
+        with contextlib.suppress(Exception):  # The program's log handler may be what has failed.
+            _log.exception("%s failed", action)

@@ -171,6 +171,8 @@ class ClusterConnection(LoopBound):
         loop = self._loop
         if loop is None or self.closed or loop is not asyncio.get_running_loop():
             return self.here().call(body, limit)
+        if self.deferred_losses:  # A guarded write must follow the release of an overdue lock.
+            self.handle_losses()
         future: asyncio.Future[T] = loop.create_future()
         self.conversation.queue.append(
             PendingCall(body, body.decode_answer, body.is_change, future, None, limit)
@@ -245,11 +247,11 @@ class ClusterConnection(LoopBound):
 
     def _on_crash(self, crash: Exception) -> None:
         """Fail all calls with an unexpected exception, and start over on a new socket."""
+        self._check_within(POLL_SECONDS)  # Leases must still expire, even if the rest fails too.
         _log.error("the client's connection has crashed", exc_info=crash)
         error = crash_error(crash)
         self._on_disconnect(error)
         self._fail_callers(error)
-        self._check_within(POLL_SECONDS)  # Leases must still expire.
 
     def _fail_callers(self, error: CoordinatorError) -> None:
         self.conversation.fail_all(error)

@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 
 from ..errors import InvalidRequest, PermissionDenied, Unauthenticated
+from .calls import contained
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -140,7 +141,8 @@ class EventReporter:
 
     def report_at(self, level: int, kind: EventKind, message: str, **facts: Any) -> None:
         """Log an event at the given level, and pass it on."""
-        _log.log(level, message, extra={"event": kind, **facts})
+        with contained("logging an event"):
+            _log.log(level, message, extra={"event": kind, **facts})
         event = ClientEvent(kind, message, facts)
         for telemetry in self.telemetry:
             call_telemetry(telemetry.note, event)
@@ -183,10 +185,8 @@ def call_telemetry(function: Callable[..., object], *arguments: object) -> None:
     from .. import _green  # Most programs have no telemetry.
 
     def call() -> None:
-        try:
+        with contained("recording telemetry"):
             function(*arguments)
-        except Exception:
-            _log.exception("recording telemetry failed")
 
     hub = _green.program_hub()
     if hub is None:

@@ -2,6 +2,14 @@
 
 A connection cannot move with its client. The client therefore starts a new one in a forked process,
 and when the event loop of the previous connection has ended.
+
+Any thread may still ask whether something is lost, so a loss has two steps. Whoever finds that a
+deadline has passed *notices* it, which only records the verdict, so that no late renewal can
+contradict the answer. The event loop then *handles* it: it sets events, cancels bodies and sends
+releases.
+
+Asking never handles a loss, even in the loop's own thread, because the caller may be a signal
+handler that has interrupted the SDK. For the same reason, asking takes no lock.
 """
 
 from __future__ import annotations
@@ -9,13 +17,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import weakref
-from typing import TYPE_CHECKING, Any, Self
+from functools import partial
+from typing import TYPE_CHECKING, Any, Protocol, Self
 
 from ..errors import ClientClosed
+from .calls import contained
+from .clock import now
 from .process import PROCESS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from .renewal import Renewal
 
 _begun: weakref.WeakSet[LoopBound] = weakref.WeakSet()
 _inherited: list[LoopBound] = []
@@ -33,6 +46,7 @@ class LoopBound:
         connects_itself: Whether the first call starts it, because its client was connected before.
         make_successor: Creates the connection that replaces this one.
         on_abandoned: Called if the event loop shuts down while the client is still open.
+        deferred_losses: The handlers of losses that have been noticed.
     """
 
     entered_by = "async with"
@@ -49,6 +63,7 @@ class LoopBound:
         self._newest: list[Self] = []
         """The latest successor. All predecessors share the list, so none keeps another alive."""
         self._loop: asyncio.AbstractEventLoop | None = None
+        self.deferred_losses: list[Callable[[], None]] = []
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -93,6 +108,19 @@ class LoopBound:
     def runs_elsewhere(self) -> bool:
         """Whether it belongs to another event loop that is still running."""
         return self.is_elsewhere() and self.own_loop.is_running()
+
+    def defer_loss(self, handle: Callable[[], None]) -> None:
+        """Have the event loop handle a loss; any thread or signal handler may call this."""
+        self.deferred_losses.append(handle)
+        if self._loop is not None and not self.closed:
+            with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                self._loop.call_soon_threadsafe(self.handle_losses)
+
+    def handle_losses(self) -> None:
+        """Handle the deferred losses now, before an operation that must not overtake them."""
+        while self.deferred_losses and not self.runs_elsewhere():
+            with contained("handling a loss"):
+                self.deferred_losses.pop(0)()
 
     def here(self) -> Self:
         """Return the connection to use in the running event loop: this one, or its successor.
@@ -140,6 +168,45 @@ class LoopBound:
     def _bind_to(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         _begun.add(self)
+
+
+class Losable(Protocol):
+    """Something that is held until a deadline."""
+
+    def _notice_loss(self) -> str:
+        """Return why it is lost, or an empty string; any thread may call this."""
+
+
+def notice_expiry(renewal: Renewal, link: LoopBound) -> str:
+    """Return why a lease is no longer trusted, or an empty string; any thread may call this."""
+    if not renewal.reason and (moment := now()) >= renewal.deadline:
+        reason = renewal.explain_expiry(moment)
+        link.defer_loss(partial(renewal.lose, reason))
+        renewal.record_reason(reason)
+    return renewal.reason
+
+
+class LossEvent(asyncio.Event):
+    """An event that counts as set once its subject is lost, before the loop has handled that."""
+
+    def __init__(self, subject: Losable | None) -> None:
+        super().__init__()
+        # A cycle would delay the warning about an object that was dropped without being used.
+        self._subject = None if subject is None else weakref.ref(subject)
+
+    def is_set(self) -> bool:
+        """Return whether it is set; any thread may call this."""
+        subject = None if self._subject is None else self._subject()
+        return bool(subject is not None and subject._notice_loss()) or super().is_set()
+
+    def set(self) -> None:
+        """Set the event, and wake its waiters."""
+        with contained("waking a task that waits for a loss"):  # Its event loop may be closed.
+            super().set()
+
+
+is_handled = asyncio.Event.is_set
+"""Return whether the loop has set a `LossEvent`, without noticing a loss."""
 
 
 def begun_connections() -> list[LoopBound]:

@@ -4,8 +4,8 @@ Pure: time is an argument, in seconds of a clock that includes suspend. A lease 
 *send* time of its last acknowledged renewal, plus its TTL, minus a margin. The cluster counts from
 the arrival of that renewal, so it cannot have expired the lease earlier.
 
-After the machine wakes from sleep, a session's ``alive`` is correct immediately, whereas its event
-``lost`` may not be set until the next heartbeat.
+After the machine wakes from sleep, a session's ``alive`` is correct immediately, whereas a task
+that awaits its event ``lost`` may not wake until the next heartbeat.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Renewal:
         ttl: Seconds, as granted.
         deadline: When it stops being trusted.
         state: ``connected``, ``suspended`` (no connection, still trusted) or ``lost``.
-        reason: Why it was lost.
+        reason: Why it was lost. Another thread may set this before `state` changes.
         refusal: The error of the last renewal, if it lacked a permission.
         stall: The explanation if this process sent no renewal before the deadline; else empty.
     """
@@ -78,16 +78,26 @@ class Renewal:
     def lose(self, reason: str) -> None:
         """Stop trusting the lease, for good."""
         if self.state != LOST:
-            self.state, self.reason = LOST, reason
+            self.record_reason(reason)
+            self.state = LOST
             self.on_change(self)
+
+    def record_reason(self, reason: str) -> None:
+        """Record why it is lost, unless that is known already; any thread may call this."""
+        self.reason = self.reason or reason or "it has ended"
 
     def trusted(self, now: float) -> bool:
         """Whether the lease is certainly alive; marks it as lost if its deadline has passed."""
         if self.state != LOST and now >= self.deadline:
-            self._detect_stall(now)
-            silence = f"no renewal was acknowledged within the TTL of {self.ttl:g} s{self.stall}"
-            self.lose(f"its renewal was rejected: {self.refusal}" if self.refusal else silence)
+            self.lose(self.reason or self.explain_expiry(now))
         return self.state != LOST
+
+    def explain_expiry(self, now: float) -> str:
+        """Return why the deadline has passed without a renewal."""
+        self._detect_stall(now)
+        if refusal := self.refusal:
+            return f"its renewal was rejected: {refusal}"
+        return f"no renewal was acknowledged within the TTL of {self.ttl:g} s{self.stall}"
 
     def _detect_stall(self, now: float) -> None:
         if self.state == CONNECTED and now >= max(self.deadline, self.next_at + self.ttl / 3):

@@ -14,6 +14,7 @@ import traceback
 from typing import TYPE_CHECKING, Any
 
 from .._base.cancellations import count_cancellations
+from .._connection.calls import contained
 from .generators import waiting_frames
 
 if TYPE_CHECKING:
@@ -62,7 +63,8 @@ class Body:
                 return  # The generator is at a `yield`, and its consumer may have left the loop.
             if self._cancellations == 1:
                 stack = traceback.StackSummary.extract((each, each.f_lineno) for each in frames)
-                _report(message, "it is cancelled again", stack.format())
+                with contained("reporting a body that continues"):
+                    _report(message, "it is cancelled again", stack.format())
         self._cancellations += 1
         self.task.cancel(message)
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
@@ -19,8 +20,9 @@ from msgspec.structs import replace
 
 from .._base.arguments import Duration, check_timeout, to_milliseconds
 from .._base.unused_warnings import WarnsIfUnused
-from .._connection.calls import LEAVE_SECONDS
+from .._connection.calls import LEAVE_SECONDS, contained
 from .._connection.connection import now
+from .._connection.loop_bound import LossEvent, is_handled
 from .._connection.process import generator
 from .._parts.release_retry import release_in_background, send_release
 from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
@@ -47,7 +49,7 @@ from ..protocol.tickets import (
     QUEUED,
     TicketState,
 )
-from ..sessions import LOST, Session, session_or_ttl
+from ..sessions import Session, session_or_ttl
 from .callers import ThreadCaller, has_ended, waits_for
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
 from .generators import entering_generator
@@ -88,19 +90,16 @@ class Held:
     Attributes:
         name: Its name.
         lost: Set if it is lost while held.
-        reason_lost: Why it was lost; empty until then.
     """
 
     _kind: ClassVar[str]
     _noun: ClassVar[str]
     _lost_error_type: ClassVar[type[SessionLost]]
-    _countdown: Countdown | None = None
-    """The running time limit of a lock or of permits."""
 
     def __init__(self, domain: Grants[Any], name: str, owner: str = "") -> None:
         self.name: str = name
-        self.lost: asyncio.Event = asyncio.Event()
-        self.reason_lost: str = ""
+        self.lost: asyncio.Event = LossEvent(self)
+        self._reason_lost: str = ""
         self._link = domain._link
         self._sessions = domain._sessions
         self._namespace = domain._namespace
@@ -122,13 +121,32 @@ class Held:
     @property
     def held(self) -> bool:
         """Whether it is certainly held at this moment."""
-        return self._is_held()
+        return not self.lost.is_set() and self._is_granted()
 
-    def _is_held(self) -> bool:
+    @property
+    def reason_lost(self) -> str:
+        """Why it was lost; empty until then."""
+        return self._notice_loss()
+
+    @reason_lost.setter
+    def reason_lost(self, reason: str) -> None:
+        self._reason_lost = reason
+
+    def _is_granted(self) -> bool:
+        """Return whether it has been acquired and has not ended, regardless of the clock."""
+        return bool(self._token)
+
+    def _notice_loss(self) -> str:
         session = self._session
-        return (
-            bool(self._token) and not self.lost.is_set() and session is not None and session.alive
-        )
+        reason = session.reason if session is not None and self._token else ""
+        return self._reason_lost or reason
+
+    def _handle_losses(self) -> None:
+        """Handle the losses that the program may already know of; runs in the event loop."""
+        # The session has a newer connection if this object has outlived an event loop.
+        link = self._link if self._session is None else self._session._link
+        if link.deferred_losses:
+            link.handle_losses()
 
     @property
     def _title(self) -> str:
@@ -145,7 +163,7 @@ class Held:
             SessionLost: It was lost. The subclass is `LockLost`, `LeadershipLost` or `JobLost`.
             NotHeld: It was never acquired, or has been released.
         """
-        if not self._is_held():
+        if self.lost.is_set() or not self._is_granted():
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
 
     def guard(self) -> Guard:
@@ -154,13 +172,15 @@ class Held:
         Raises:
             NotHeld: It was never acquired.
         """
-        if (countdown := self._countdown) is not None:  # Any thread may call this.
-            countdown.expire_if_due()
-        if not self._token or self._session is None:
+        token, session = self._token, self._session  # Another thread may be releasing it.
+        if not token or session is None:
             raise self._not_held_error()
-        return Guard(
-            self._kind, self._namespace, self.name, self._token, self._session.id, self._owner
-        )
+        self._notice_overrun()
+        return Guard(self._kind, self._namespace, self.name, token, session.id, self._owner)
+
+    def _notice_overrun(self) -> str:
+        """Return the reason if it has exceeded a time limit; any thread may call this."""
+        return ""
 
     def _not_held_error(self) -> NotHeld:
         advice = (
@@ -175,7 +195,7 @@ class Held:
         return self._lost_error_type(
             f"{self._full_name} was lost: {session._explain(reason) if session else reason}",
             name=self.name,
-            reason=self.reason_lost,
+            reason=reason,
         )
 
 
@@ -185,8 +205,6 @@ class Grant(Held, WarnsIfUnused):
     One object is one owner: acquiring it again while it is held or awaited raises `WouldDeadlock`.
     It can be reused after it was released or lost.
     """
-
-    reason_lost: str
 
     _release_request: Callable[[str, str, int, str, int], ChangeRequest[Any]]
     _cancel_request: Callable[[str, str, str], ChangeRequest[Any]]
@@ -202,6 +220,10 @@ class Grant(Held, WarnsIfUnused):
     _caller: object = None
     """The task or `ThreadCaller` whose ``with`` holds it."""
     _time_limit: float | None = None
+    _countdown: Countdown | None = None
+    """The running time limit of a lock or of permits."""
+    _overrun: tuple[str, str] | None = None
+    """The ticket of the last grant that was found past its time limit, and the reason."""
     _blocks = 0
     """How many ``with`` blocks have entered it and have not ended; a loss does not end them."""
     _limited_holder: object = None
@@ -257,21 +279,43 @@ class Grant(Held, WarnsIfUnused):
     @property
     def held(self) -> bool:
         """Whether it is certainly held at this moment."""
-        if self._is_held():
+        if super().held:
             return True
         if self.lost.is_set() and self._limited_holder is not None:
             with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
                 self._note_loss_seen_by(asyncio.current_task())
         return False
 
-    def _is_held(self) -> bool:
-        if (countdown := self._countdown) is not None:
-            countdown.expire_if_due()
-        return self._state == HELD and super()._is_held()
+    def _is_granted(self) -> bool:
+        return self._state == HELD and bool(self._token)
+
+    def _notice_loss(self) -> str:
+        reason = ""
+        if self._state == HELD and (session := self._session) is not None:
+            reason = self._notice_overrun()
+            if not reason and not session.alive:
+                reason = f"its session was lost: {session.reason}"
+        # `_lose` writes this first, so reading it last cannot mistake a loss for a release.
+        return self._reason_lost or reason
+
+    def _notice_overrun(self) -> str:
+        ticket, overrun = self._ticket, self._overrun
+        if overrun is not None and overrun[0] == ticket:
+            return overrun[1]
+        countdown = self._due_countdown()
+        if countdown is None or self._session is None:
+            return ""
+        self._session._link.defer_loss(partial(self._give_up_ticket, ticket, countdown.reason))
+        self._overrun = ticket, countdown.reason
+        return countdown.reason
+
+    def _due_countdown(self) -> Countdown | None:
+        countdown = self._countdown
+        return countdown if countdown is not None and countdown.is_due else None
 
     def _note_loss_seen_by(self, caller: object) -> None:
         """Let others use this object: a holder that finds `held` false will not release it."""
-        if self._state == FREE and self._limited_holder == caller:
+        if self._limited_holder == caller and self._notice_loss():
             self._limited_holder = None
 
     # ------------------------------------------------------------- acquiring
@@ -358,13 +402,15 @@ class Grant(Held, WarnsIfUnused):
     def _held_by(self, caller: object) -> list[Grant]:
         """Return the grants that cannot be released while this caller waits."""
         if not self._sessions.bodies:
+            self._handle_losses()
             return []
         caller = caller or asyncio.current_task()
         taken = self._sessions.bodies.get(caller, ())
-        # Iterate over a copy, because `_is_held` may notice a loss, which removes the grant.
-        return [
-            grant for grant in taken[:] if grant._is_held() and waits_for(grant._caller, caller)
-        ]
+        for grant in taken[:]:  # Handling a loss removes the grant.
+            if grant._notice_loss():
+                grant._handle_losses()
+        self._handle_losses()
+        return [each for each in taken if each._is_granted() and waits_for(each._caller, caller)]
 
     def _check_deadlock(self, timeout: float | None, caller: object) -> None:
         self._holds, self._blocked_by = [], None
@@ -444,7 +490,7 @@ class Grant(Held, WarnsIfUnused):
     def _reset(self) -> None:
         self._state = _WAITING
         self.lost.clear()
-        self.reason_lost = ""
+        self._reason_lost = ""
         self._is_unanswered = self._is_token_in_doubt = False
         if self._leave_request is not None:
             self._leave_request.take("")
@@ -596,7 +642,8 @@ class Grant(Held, WarnsIfUnused):
         session = self._session
         if self._state == HELD and session is not None and not session.is_ended:
             # The cluster may still have the session.
-            release_in_background(self._link, self._make_release(session))
+            with contained("releasing a lost grant"):
+                release_in_background(self._link, self._make_release(session))
         self._lose(f"its session was lost: {reason}")
 
     def _follow_grant(self) -> None:
@@ -624,9 +671,15 @@ class Grant(Held, WarnsIfUnused):
 
     def _set_countdown(self, seconds: float | None) -> None:
         """Give the grant up this many seconds from now; None for never."""
-        if self._countdown is not None:
-            self._countdown.cancel()
+        former = self._countdown
         self._countdown = None if seconds is None else Countdown(self._link, seconds, self._give_up)
+        if former is not None:
+            former.cancel()
+
+    def _give_up_ticket(self, ticket: str, reason: str) -> None:
+        """Give the grant up, unless this object has been acquired again meanwhile."""
+        if ticket == self._ticket:
+            self._give_up(reason)
 
     def _give_up(self, reason: str) -> None:
         """Lose the grant, and pass it to the next waiter without waiting for the body."""
@@ -637,14 +690,15 @@ class Grant(Held, WarnsIfUnused):
     def _lose(self, reason: str) -> None:
         if self._state != HELD or self._session is None:
             return
-        self._stop_following(self._session)
+        self._reason_lost = reason
+        with contained("closing the stream of a lost grant"):
+            self._stop_following(self._session)
         # Otherwise the caller would seem to hold whatever another one acquires with this object.
         self._unregister_caller()
         self._state = FREE
-        self.reason_lost = reason
         self.lost.set()
         # A lost session reports all its losses together.
-        if self._session.state != LOST and self._title:
+        if not is_handled(self._session.lost) and self._title:
             text = f"{self._title} was revoked: {reason}"
             self._link.reporter.report("taken_away", text, lost=[self._title], reason=reason)
         if self._body is not None:
@@ -663,7 +717,8 @@ class Grant(Held, WarnsIfUnused):
         if self._limited_holder is not None:
             self._limited_holder = None
         if self._countdown is not None:
-            self._countdown.expire_if_due()
+            self._notice_overrun()
+        self._handle_losses()
         session = self._session
         if self._state != HELD or session is None:
             raise self._lost_error() if self.lost.is_set() else self._not_held_error()
@@ -683,7 +738,7 @@ class Grant(Held, WarnsIfUnused):
                 None if self._given_owner is None else self._track_release(),
             )
         except NotHeld as error:
-            self.reason_lost = self.reason_lost or str(error)
+            self._reason_lost = self._reason_lost or str(error)
             self.lost.set()
             raise self._lost_error() from error
         finally:
@@ -766,10 +821,12 @@ class Grant(Held, WarnsIfUnused):
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._handle_losses()
         is_by_loss = self._end_block()
         self._limited_holder = None
         self._unregister_caller()
-        if self.lost.is_set():
+        # If nobody has noticed a passed deadline, the cluster's answer to the release decides.
+        if is_handled(self.lost) and self.lost.is_set():  # The second call counts as seeing it.
             if error is None or (is_by_loss and isinstance(error, INTERRUPTIONS)):
                 raise self._lost_error() from error
             return
@@ -782,6 +839,6 @@ class Grant(Held, WarnsIfUnused):
                 raise
 
     def __repr__(self) -> str:
-        state = "lost" if self.reason_lost else self._state
+        state = "lost" if self._reason_lost else self._state
         names = ", ".join(map(repr, self._names))
         return f"<{type(self).__name__} {names} {state} token={self._token}>"

@@ -48,7 +48,8 @@ class Replaceable(Grant):
         exceeds the deadline loses the grant.
         """
         if self._leave_request is None:
-            self._leave_request = LeaveRequest()
+            # This is atomic, so a thread cannot replace the event that the loop has just set.
+            self._leave_request = vars(self).setdefault("_leave_request", LeaveRequest())
         return self._leave_request
 
     def _on_leave_request(self, reason: str) -> None:

@@ -7,9 +7,10 @@ another acquisition be a deliberate new start.
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import Literal
+
+from .._connection.loop_bound import LossEvent
 
 
 @dataclass(eq=False)
@@ -34,20 +35,33 @@ class Loss:
         return self.blocks > 0 or not self.is_noticed
 
 
-class LostEvent(asyncio.Event):
+class ReentrantLossEvent(LossEvent):
     """The ``lost`` event of a reentrant lock; reading it marks the loss as noticed."""
 
-    loss: Loss | None = None
+    _loss: Loss | None = None
+    _is_seen = False
+
+    def _set_loss(self, loss: Loss | None) -> None:
+        """Record the handled loss, which the program may have seen already; None forgets it."""
+        self._loss = loss
+        if loss is None:
+            self._is_seen = False
+        elif self._is_seen:
+            loss.is_noticed = True
+
+    def _mark_seen(self) -> None:
+        self._is_seen = True
+        if (loss := self._loss) is not None:
+            loss.is_noticed = True
 
     def is_set(self) -> bool:
         """Return whether the lock is lost."""
-        if self.loss is not None:
-            self.loss.is_noticed = True
-        return super().is_set()
+        if is_set := super().is_set():
+            self._mark_seen()
+        return is_set
 
     async def wait(self) -> Literal[True]:
         """Wait until the lock is lost."""
         await super().wait()
-        if self.loss is not None:
-            self.loss.is_noticed = True
+        self.is_set()  # The object may have been acquired again before this task woke up.
         return True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 from .._base.arguments import Duration, check_seconds, to_seconds
@@ -33,31 +34,32 @@ class Countdown:
         self._start(seconds)
 
     def _start(self, seconds: float) -> None:
+        # This comes first, because it raises in another event loop.
+        self._timer = self._link.loop.call_later(seconds, self._expire)
         self._seconds = seconds
         self._deadline = now() + seconds
-        self._timer = self._link.loop.call_later(seconds, self._expire)
 
-    def expire_if_due(self) -> None:
-        """Expire without waiting for the timer, which is late if the event loop was blocked."""
-        if now() >= self._deadline and self._is_in_event_loop():
-            self._expire()
+    @property
+    def is_due(self) -> bool:
+        """Whether the time is up; the timer is late if the event loop is blocked."""
+        return now() >= self._deadline
+
+    @property
+    def reason(self) -> str:
+        """The reason for the loss that it causes."""
+        return f"it exceeded its time limit of {self._seconds:g} s"
 
     def postpone(self, seconds: float) -> None:
         """Let it run for at least this long from now."""
         if now() + seconds > self._deadline:
-            self._timer.cancel()
+            timer = self._timer
             self._start(seconds)
+            timer.cancel()
 
     def cancel(self) -> None:
         """Stop the timer."""
+        self._deadline = math.inf  # Another thread may be about to read it.
         self._timer.cancel()
 
-    def _is_in_event_loop(self) -> bool:
-        """Return whether this thread may send requests; other threads leave that to the timer."""
-        try:
-            return not self._link.is_elsewhere()
-        except RuntimeError:
-            return False
-
     def _expire(self) -> None:
-        self._give_up(f"it exceeded its time limit of {self._seconds:g} s")
+        self._give_up(self.reason)

@@ -6,6 +6,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from .._connection.calls import contained
 from .._parts.timeouts import NO_TIMEOUT
 from .._workers.slot import time_limit_error
 from ..errors import ClientClosed, NotFound, NotHeld
@@ -269,5 +270,6 @@ class ReceivedBatch:
         self._stop_timer()
         messages, self.messages = list(self.messages.values()), {}
         for message in messages:
-            message.lose(reason)
+            with contained("passing on the loss of a message"):
+                message.lose(reason)
         self.consumer._forget(self)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Self
 
 from .._base.arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
 from .._base.publishing import to_draft
+from .._connection.loop_bound import LossEvent
 from .._grants.cancel_on_loss import INTERRUPTIONS, Body
 from .._grants.generators import entering_generator
 from ..errors import CoordinatorError, InvalidRequest, NotFound, NotHeld
@@ -76,7 +77,7 @@ class ReceivedMessage:
         """Set if this consumer loses the message before it is settled."""
         state = self._state
         if state.lost is None:  # Created lazily, as few callers use it.
-            state.lost = asyncio.Event()
+            state.lost = vars(state).setdefault("lost", LossEvent(state))  # Threads may race here.
             if state.is_lost:
                 state.lost.set()
         return state.lost
@@ -236,6 +237,7 @@ class ReceivedMessage:
     def _unsettled(self) -> MessageState:
         """Return the state of the message, or raise if the message is lost or settled."""
         state = self._state
+        state.batch.session._link.handle_losses()
         if state.is_lost:
             raise state.lost_error()
         if state.is_settled:
@@ -263,6 +265,7 @@ class ReceivedMessage:
         self, kind: object, error: BaseException | None, trace: object = None
     ) -> None:
         state = self._state
+        state.batch.session._link.handle_losses()
         body, state.body = state.body, None
         is_by_loss = body is not None and body.end()
         try:

@@ -91,6 +91,10 @@ class MessageState:
         """Whether it is neither settled nor lost."""
         return not (self.is_settled or self.is_lost)
 
+    def _notice_loss(self) -> str:
+        reason = "" if self.is_settled else self.batch.session.reason
+        return self.reason_lost or reason
+
     # ------------------------------------------------------------- outside a body
 
     def begin_taker_slot(self, opening: Read | None) -> None:

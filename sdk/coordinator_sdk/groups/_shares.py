@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, note_failure
+from .._connection.loop_bound import LossEvent, is_handled
 from .._grants.grants import may_ask_again
 from ..errors import CoordinatorError
 from ..locks import Lock
@@ -67,7 +68,9 @@ class OwnParts(dict[int, Lock]):
 
     def __init__(self, parts: dict[int, Any]) -> None:
         super().__init__(parts)
-        self.changed: asyncio.Event = asyncio.Event()
+        # All parts have the same session, so any of them tells whether its deadline has passed.
+        part = next(iter(self.values()), None)
+        self.changed: asyncio.Event = LossEvent(part if isinstance(part, _PartLock) else None)
 
 
 class _ShareMember(GroupMember):
@@ -163,7 +166,7 @@ class _Holdings:
         """Wake `next`, and mark the last set as changed if it is out of date."""
         self._change.set()
         last, member = self._published, self._member
-        if last is not None and not last.changed.is_set():
+        if last is not None and not is_handled(last.changed):
             wanted = self._assigned_parts() if member.held else frozenset[int]()
             held = {number for number, part in self._parts.items() if part.held}
             if self._leaving or held != last.keys() or wanted != self._parts.keys():

@@ -18,6 +18,7 @@ from .._base import work as _work
 from .._base.arguments import Duration, check_seconds, check_timeout, check_ttl, to_milliseconds
 from .._base.work import Work, enclosing_jobs, error_text
 from .._connection.calls import note_failure
+from .._connection.loop_bound import is_handled
 from .._connection.process import generator
 from .._grants.cancel_on_loss import Body, ThreadBody
 from .._grants.grants import Held
@@ -84,8 +85,6 @@ class Run(Held):
     the job over. The run is lost if the process is paused or disconnected for longer than the TTL;
     an asynchronous function is then cancelled.
     """
-
-    reason_lost: str
 
     _kind = "jobs"
     _noun = "job"
@@ -203,7 +202,7 @@ class Run(Held):
 
     def _overran(self, error: TimeoutError) -> None:
         """Fail the run while its thread goes on, so that other callers stop waiting."""
-        if self._finish_request is None and not self.lost.is_set():
+        if self._finish_request is None and not is_handled(self.lost):
             self._overrun = error
             release_in_background(self._link, self._make_finish(b"null", error_text(error)))
             self.session_lost(str(error))
@@ -351,7 +350,7 @@ class Run(Held):
         """Store the outcome in the cluster, retrying until that succeeds or the run is lost."""
         lost: asyncio.Future[Any] = asyncio.ensure_future(self.lost.wait())
         try:
-            while not self.lost.is_set():
+            while not is_handled(self.lost):
                 answer: asyncio.Future[Any] = self._link.call_uncancellable(request, NO_TIMEOUT)
                 await asyncio.wait({answer, lost}, return_when=asyncio.FIRST_COMPLETED)
                 if not answer.done():
@@ -361,7 +360,7 @@ class Run(Held):
                     answer.result()
                     return
                 except NotHeld as error:
-                    self.reason_lost = self.reason_lost or str(error)
+                    self._reason_lost = self._reason_lost or str(error)
                     self.lost.set()
                 except OutcomeUnknown:
                     continue  # resending with the same token is idempotent
@@ -403,9 +402,9 @@ class Run(Held):
 
     def session_lost(self, reason: str) -> None:
         """Lose the run, and cancel the work."""
-        if self.lost.is_set():
+        if is_handled(self.lost):
             return
-        self.reason_lost = reason
+        self._reason_lost = reason
         self.lost.set()
         if self._body is not None:
             self._body.cancel(f"{self._full_name} was lost: {reason}")
@@ -430,14 +429,15 @@ class Run(Held):
                 with enclosing_jobs.enter(self._namespace, self.name):
                     value = await run_limited(work.start(self), self._time_limit)
             finally:
+                self._handle_losses()
                 self._body = None
                 body.end()
         except asyncio.CancelledError:
-            if self.lost.is_set() and not body.is_cancelled_outside:
+            if is_handled(self.lost) and not body.is_cancelled_outside:
                 raise self._lost_error() from None
             raise
         except Exception as error:
-            if self.lost.is_set():
+            if is_handled(self.lost):
                 raise self._lost_error() from error
             self._fail(error)
             raise

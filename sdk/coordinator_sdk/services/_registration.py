@@ -171,7 +171,7 @@ class Registration(WarnsIfUnused):
         ttl: float,
         check: HealthCheck | None = None,
     ) -> None:
-        self.state: str = NEW
+        self._state: str = NEW
         self.gone: asyncio.Event = asyncio.Event()
         self.reason_gone: str = ""
         self.revision: int = 0
@@ -201,6 +201,17 @@ class Registration(WarnsIfUnused):
         self._last_denial = ("", "")
         self._resend_task: asyncio.Task[None] | None = None
         self._before_6 = SingleStatus()
+
+    @property
+    def state(self) -> str:
+        """``new``, ``registered``, ``lost``, ``deregistered``, ``replaced`` or ``removed``."""
+        state, session = self._state, self._session
+        is_overdue = state == REGISTERED and session is not None and not session.alive
+        return LOST if is_overdue and not self._link.closing else state
+
+    @state.setter
+    def state(self, state: str) -> None:
+        self._state = state
 
     @property
     def service(self) -> str:
@@ -252,6 +263,7 @@ class Registration(WarnsIfUnused):
             InvalidRequest: There is no such status.
             NotFound: The instance is no longer registered.
         """
+        self._link.handle_losses()
         self._check_registered()
         if status not in STATUSES:
             raise InvalidRequest(
@@ -288,10 +300,11 @@ class Registration(WarnsIfUnused):
             NotFound: The instance is no longer registered.
             SessionNotFound: It could not register again within the client's timeout.
         """
-        if self.state == LOST and self._reregister_task is not None:
+        self._link.handle_losses()
+        if self._state == LOST and self._reregister_task is not None:
             # Only the cluster can validate the changes, and invalid ones must not be kept.
             await asyncio.wait([self._reregister_task], timeout=self._link.policy.deadline)
-        if self.state == LOST:
+        if self._state == LOST:
             raise SessionNotFound(f"{self._label} has lost its session, and is registering again")
         self._check_registered()
         async with self._sending:
@@ -303,7 +316,7 @@ class Registration(WarnsIfUnused):
                 weight=before.weight if weight is None else weight,
             )
             session = self._session
-            if self.state != REGISTERED or session is None:
+            if self._state != REGISTERED or session is None:
                 return
             try:
                 await self._send_register()
@@ -312,7 +325,7 @@ class Registration(WarnsIfUnused):
             except ClusterMismatch:
                 self._on_cluster_replaced()
             except NotHeld as error:
-                if self.state == REGISTERED:
+                if self._state == REGISTERED:
                     self._set_gone(REPLACED, str(error))
             except (NotApplied, TypeError):
                 self._body = replace(before, status=self._body.status)
@@ -320,7 +333,7 @@ class Registration(WarnsIfUnused):
         await self._send_report_if_changed()
 
     def _check_registered(self) -> None:
-        if self.state in (NEW, DEREGISTERED, REMOVED) or self._session is None:
+        if self._state in (NEW, DEREGISTERED, REMOVED) or self._session is None:
             raise NotFound(
                 f"instance {self.instance!r} of service {self.service!r} is not registered",
                 service=self.service,
@@ -339,7 +352,7 @@ class Registration(WarnsIfUnused):
     async def _send_report(self) -> ServiceResult:
         """Send the current report if the instance is registered; the caller holds `_sending`."""
         session, report = self._session, self._own_report()
-        if self.state == REGISTERED and session is not None:
+        if self._state == REGISTERED and session is not None:
             status, reason, outgoing = self._before_6.to_send(report, _combined(report))
             self._sent = None
             try:
@@ -347,13 +360,13 @@ class Registration(WarnsIfUnused):
                     ServiceSetStatus(*self._instance_key, status, reason, session.id, outgoing)
                 )
             except NotHeld as error:
-                if self.state == REGISTERED and self._session is session:
+                if self._state == REGISTERED and self._session is session:
                     self._set_gone(REPLACED, str(error))
             except ClusterMismatch:
                 self._on_cluster_replaced()
             except NotFound:
                 await self._check_removal(session)
-                if self.state in (REGISTERED, REMOVED):
+                if self._state in (REGISTERED, REMOVED):
                     raise
             else:
                 self._sent, self._sent_revision = report, result.revision
@@ -366,7 +379,7 @@ class Registration(WarnsIfUnused):
             self._resend_soon()
 
     async def _try_report(self) -> bool:
-        if self.state != REGISTERED:  # The next registration carries the report.
+        if self._state != REGISTERED:  # The next registration carries the report.
             return True
         try:
             async with self._sending:
@@ -445,9 +458,9 @@ class Registration(WarnsIfUnused):
 
     async def deregister(self) -> None:
         """Remove the instance; does nothing if it is gone or belongs to another process."""
-        if self.state in (DEREGISTERED, REPLACED, REMOVED):
+        if self._state in (DEREGISTERED, REPLACED, REMOVED):
             return
-        self.state = DEREGISTERED
+        self._state = DEREGISTERED
         self._stop_checking()
         self._close_watch()
         for task in (self._reregister_task, self._resend_task):
@@ -464,7 +477,7 @@ class Registration(WarnsIfUnused):
 
     def _set_gone(self, state: str, reason: str) -> None:
         """Notify the program that somebody else has ended the registration."""
-        self.state, self.reason_gone = state, reason
+        self._state, self.reason_gone = state, reason
         self._stop_checking()
         self._close_watch()
         if self._session is not None:
@@ -479,9 +492,9 @@ class Registration(WarnsIfUnused):
         """Register again after the session was lost; return the task that does so."""
         if self._link.closing or self._link.closed:
             self._stop_checking()
-        if self.state != REGISTERED or self._link.closing:
+        if self._state != REGISTERED or self._link.closing:
             return None
-        self.state = LOST
+        self._state = LOST
         self._reregister_task = self._link.loop.create_task(
             self._register_again(), name="register-again"
         )
@@ -490,29 +503,29 @@ class Registration(WarnsIfUnused):
 
     async def _register_again(self) -> None:
         backoff = Backoff(self._link.policy)
-        while self.state == LOST:
+        while self._state == LOST:
             try:
                 await self._register()
             except ClientClosed:
                 return
             except NotHeld as error:
-                if self.state == LOST:
+                if self._state == LOST:
                     self._set_gone(REPLACED, str(error))
             except CoordinatorError as error:
                 self._warn_if_denied("cannot register again", error)
                 await backoff.sleep()
             else:
-                if self.state == REGISTERED:
+                if self._state == REGISTERED:
                     self._report("registered_again", f"{self._label} is registered again")
                 return  # If the new session is lost too, `session_lost` has started another task.
 
     def _on_cluster_replaced(self) -> None:
         """Register in the new cluster at once, without waiting for the session to expire."""
-        if self.state in (NEW, LOST, DEREGISTERED, REPLACED, REMOVED):
+        if self._state in (NEW, LOST, DEREGISTERED, REPLACED, REMOVED):
             return
         if self._session is not None:
             self._session.detach(self)
-        self.state = REGISTERED  # A worker on standby registers too: the new cluster has no owner.
+        self._state = REGISTERED  # A worker on standby registers too: the new cluster has no owner.
         self.session_lost("the cluster was replaced")
 
     def _move_to_next_cluster(self) -> None:
@@ -540,13 +553,13 @@ class Registration(WarnsIfUnused):
                     session._end(str(error))
             except ClusterMismatch:
                 self._move_to_next_cluster()
-        if self.state == DEREGISTERED:
+        if self._state == DEREGISTERED:
             return
         self._session, self._renews = session, session.id
         self._sessions_tried = {session.id: None}
         self.revision = result.revision
         self.registrations += 1
-        self.state = REGISTERED
+        self._state = REGISTERED
         if not session.alive:
             self.session_lost(session.reason)
             return
@@ -593,7 +606,7 @@ class Registration(WarnsIfUnused):
 
     async def _start(self) -> Self:
         self._creation_site = None
-        if self.state == NEW:
+        if self._state == NEW:
             try:
                 warn_of_wildcard(self.service, self._body.address)
                 if self._awaits_probe:
@@ -617,7 +630,7 @@ class Registration(WarnsIfUnused):
 
     def _watch_if_current(self, session: Session) -> None:
         """Watch for somebody else ending the registration, if it is still on this session."""
-        if self.state == REGISTERED and session is self._session and not self._link.closed:
+        if self._state == REGISTERED and session is self._session and not self._link.closed:
             self._open_watch()
 
     def _open_watch(self) -> None:
@@ -637,7 +650,7 @@ class Registration(WarnsIfUnused):
 
     def _on_instance_change(self, revision: int, instance: Instance | None) -> None:
         session = self._session
-        if self.state != REGISTERED or session is None or revision < self.revision:
+        if self._state != REGISTERED or session is None or revision < self.revision:
             return
         if not self._link.conversation.is_registered:
             return  # A failover may be the cause. The next greeting tells, and reopens the watch.
@@ -674,7 +687,7 @@ class Registration(WarnsIfUnused):
             # A new watch reports the missing instance again, which repeats this check.
             self._link.own_loop.call_later(self._link.policy.cap, self._watch_if_current, session)
         else:
-            if self.state == REGISTERED and session is self._session:
+            if self._state == REGISTERED and session is self._session:
                 self._set_gone(REMOVED, "it was deregistered by another client")
 
     def __await__(self) -> Generator[Any, None, Self]:
@@ -695,7 +708,7 @@ class Registration(WarnsIfUnused):
         return f"{what}: use register() in `async with`, or await it"
 
     def __repr__(self) -> str:
-        return f"<Registration {self.service}/{self.instance or '?'} {self.state} {self.status}>"
+        return f"<Registration {self.service}/{self.instance or '?'} {self._state} {self.status}>"
 
 
 class _InstanceStream(ClientStream[None]):

@@ -36,7 +36,7 @@ _log: Final = logging.getLogger("coordinator_sdk")
 class SharedRegistration(Registration):
     """The single registration of all processes that serve a port."""
 
-    state: str
+    _state: str
     _was_asked_to_stop: Callable[[], bool]
     """Set by the port. A busy event loop may see an offer before it acts on an earlier signal."""
 
@@ -65,7 +65,7 @@ class SharedRegistration(Registration):
     @property
     def _is_owner(self) -> bool:
         """Whether this process owns the registration, or is about to."""
-        return self.state in (REGISTERED, LOST)
+        return self._state in (REGISTERED, LOST)
 
     def _offer(self) -> None:
         """Ask the other processes to take the registration over, and never take it back."""
@@ -87,14 +87,14 @@ class SharedRegistration(Registration):
         if self._reregister_task is not None:
             await asyncio.wait([self._reregister_task])
         async with self._sending:
-            if self.state != REGISTERED:
+            if self._state != REGISTERED:
                 return
             ttl_ms = to_milliseconds(self._ttl, "ttl")
             opened = await self._link.call(SessionOpen(ttl_ms, 0, *process_facts(), {}))
             if self._reregister_task is not None:
                 self._reregister_task.cancel()
             # From here on, only this request is sent, so no other session gets that reason.
-            self.state, self._leaving_reason = STANDBY, _PARKED
+            self._state, self._leaving_reason = STANDBY, _PARKED
             self._body.session = opened.session
             try:
                 await self._send_register()
@@ -119,7 +119,7 @@ class SharedRegistration(Registration):
 
     async def deregister(self) -> None:
         """Remove the instance, unless another process owns the registration."""
-        if self.state == STANDBY:
+        if self._state == STANDBY:
             self._sessions_tried = {}
         await super().deregister()
 
@@ -135,7 +135,7 @@ class SharedRegistration(Registration):
 
     async def _send_register(self) -> ServiceRegisterResult:
         result = await super()._send_register()
-        if self.state == NEW and not result.created:
+        if self._state == NEW and not result.created:
             self._has_peers = True
         return result
 
@@ -166,12 +166,12 @@ class SharedRegistration(Registration):
 
     def _verify_soon(self, advice: str, **arguments: object) -> None:
         fields = [name for name, value in arguments.items() if value is not None]
-        if fields and self.state == STANDBY:
+        if fields and self._state == STANDBY:
             self._link.loop.call_later(_AGREE_SECONDS, self._warn_if_ignored, fields, advice)
 
     def _warn_if_ignored(self, fields: list[str], advice: str) -> None:
         """Warn if the instance is not listed with the values that this worker has set."""
-        if self.state != STANDBY or self._is_leaving or self._listed is None:
+        if self._state != STANDBY or self._is_leaving or self._listed is None:
             return
         wanted = {name: getattr(self._body, name) for name in fields}
         if self._body.status == process_status(self._listed)[0]:
@@ -187,7 +187,7 @@ class SharedRegistration(Registration):
         if state != REPLACED:
             super()._set_gone(state, reason)
             return
-        self.state, self._has_peers = STANDBY, True
+        self._state, self._has_peers = STANDBY, True
         if self._stream is None:
             self._open_watch()
         self._take_over_if_vacant()
@@ -203,11 +203,11 @@ class SharedRegistration(Registration):
         self._parking_session = session if reason == _PARKED else 0
         is_vacant = instance is None or reason in (_OFFERED, _PARKED)
         self._vacant_session = session if is_vacant else None
-        if self.state == NEW:
+        if self._state == NEW:
             return
         if instance is not None and revision >= self.revision and not self._is_leaving:
             self._warn_of_duplicate_id(instance)
-        if self.state == STANDBY:
+        if self._state == STANDBY:
             self._take_over_if_vacant()
         else:
             super()._on_instance_change(revision, instance)
@@ -217,7 +217,7 @@ class SharedRegistration(Registration):
         session, self._vacant_session = self._vacant_session, None
         if session is None or self._is_leaving or self._was_asked_to_stop():
             return
-        self.state, self._renews = LOST, session or self._renews
+        self._state, self._renews = LOST, session or self._renews
         self._reregister_task = self._link.loop.create_task(self._register_again(), name="stand-in")
         self._reregister_task.add_done_callback(log_crash)
 
