@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from coordinator import __version__
 from coordinator.api.monitoring.thresholds import QUOTA_SHARE, SLOW_LOG_WRITE_MS
 from coordinator.cli import output, tables
-from coordinator.cli.cluster import endpoint
+from coordinator.cli.cluster import endpoint, split
 from coordinator.cli.cluster.member_http import MemberHttp
 from coordinator.cli.cluster.monitoring import moment
 from coordinator.cli.errors import ERROR, REFUSALS, hint, message_of
@@ -162,7 +162,12 @@ async def doctor(context: Context) -> int:
     context.arguments(0, 0)
     try:
         urls, members, advice = await _urls(context)
-        reports = await asyncio.gather(*(ask_member(context, url) for url in urls))
+        # A member that has formed its own cluster does not list the others.
+        unlisted = [url for url in context.endpoints if url not in urls]
+        reports, greetings = await asyncio.gather(
+            asyncio.gather(*(ask_member(context, url) for url in urls)),
+            split.greetings(context, unlisted if len(context.endpoints) > 1 else []),
+        )
     except REFUSALS as error:
         remedy = hint(error) or "Use a credential that has the cluster:read permission."
         refusal = f"The cluster was not checked: {message_of(error)}"
@@ -170,7 +175,13 @@ async def doctor(context: Context) -> int:
     else:
         for report in reports:
             await confirm_slow_commit(context, report)
-        findings = [*advice, *run_checks(list(reports), members, time.time())]
+        clusters = {report.url: report.status.cluster for report in reports if report.status}
+        clusters |= {url: hello.cluster for url, hello in greetings.items()}
+        if problem := split.describe(clusters):
+            # The other checks assume one cluster, so their advice would mislead.
+            findings = [Finding("fail", "cluster", problem, split.ADVICE)]
+        else:
+            findings = [*advice, *run_checks(list(reports), members, time.time())]
     if context.is_json:
         output.say_json([vars(finding) for finding in findings])
     else:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.cli import fields, output, tables
+from coordinator.cli.cluster import split
 from coordinator.cli.cluster.standby_wait import wait_for_standbys
 from coordinator.cli.errors import ERROR, REFUSALS, message_of, message_with_hint
 from coordinator.cli.values import integer, seconds
@@ -78,6 +79,7 @@ async def ask_each(
     context: Context, endpoints: list[str], ask: Callable[[Client], Awaitable[T]]
 ) -> list[tuple[str, T | CoordinatorError]]:
     """Ask every endpoint in parallel; return the answer or error of each, in their order."""
+    clusters: dict[str, int] = {}
 
     async def ask_endpoint(endpoint: str) -> T | CoordinatorError:
         try:
@@ -85,11 +87,14 @@ async def ask_each(
             # After a failover, another member's answer would be reported as this endpoint's.
             _internal.use_only_given_endpoints(client)
             async with client:
+                clusters[endpoint] = client.cluster.header.cluster
                 return await ask(client)
         except CoordinatorError as error:
             return error
 
     answers = await asyncio.gather(*map(ask_endpoint, endpoints))
+    if problem := split.describe(clusters):
+        output.notify(f"Warning: {problem}")
     return list(zip(endpoints, answers, strict=True))
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from coordinator.cli import fields, output, tables
+from coordinator.cli.cluster.split import checked_client
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.usage import missing
 from coordinator.cli.values import hexadecimal
@@ -81,7 +82,7 @@ async def add_one(context: Context) -> None:
     flags = context.flags
     if flags.promote and not flags.learner:
         raise UsageError("--promote: only a learner can be promoted; add --learner")
-    async with context.client() as client:
+    async with checked_client(context) as client:
         result = await client.cluster.add_member(
             urls, learner=flags.learner, promote_when_ready=flags.promote
         )
@@ -120,21 +121,21 @@ async def add_one(context: Context) -> None:
 async def remove(context: Context) -> None:
     """Remove a member."""
     member = _member(context)
-    async with context.client() as client:
+    async with checked_client(context) as client:
         _show_change(context, client, await client.cluster.remove_member(member), "removed from")
 
 
 async def promote(context: Context) -> None:
     """Promote a learner to a voter."""
     member = _member(context)
-    async with context.client() as client:
+    async with checked_client(context) as client:
         _show_change(context, client, await client.cluster.promote_member(member), "promoted in")
 
 
 async def update(context: Context) -> None:
     """Change the peer URLs of a member."""
     member, urls = _member(context), _peer_urls(context)
-    async with context.client() as client:
+    async with checked_client(context) as client:
         result = await client.cluster.update_member(member, urls)
         _show_change(context, client, result, "updated in")
 
@@ -142,7 +143,7 @@ async def update(context: Context) -> None:
 async def move_leader(context: Context) -> None:
     """Transfer leadership to another member."""
     target = _member(context)
-    async with context.client() as client:
+    async with checked_client(context) as client:
         moved = await client.cluster.move_leader(target)
         output.answer(
             context,

@@ -1,0 +1,79 @@
+"""Detect endpoints that belong to different clusters.
+
+A member that is restored alone forms a cluster of its own, and looks healthy to whoever asks only
+that member. Greetings identify the cluster, and need no permission.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING
+
+from coordinator.cli.errors import CommandError
+from coordinator_sdk import CoordinatorError, _internal
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterable, Mapping
+
+    from coordinator.cli.command import Context
+    from coordinator_sdk import Client
+    from coordinator_sdk.protocol.cluster import HelloResult
+
+ADVICE = (
+    "Check --endpoints. If one member was restored or started alone, stop it now, because each "
+    "cluster grants the same locks. Then remove it from the original cluster, add it again, and "
+    "start it with an empty data directory. Keep its old directory if you need the writes that it "
+    "accepted. If you are restoring all members, finish that instead."
+)
+
+
+def describe(clusters: Mapping[str, int]) -> str:
+    """Say which URLs have which cluster ID; empty if all have the same."""
+    urls: dict[int, list[str]] = {}
+    for url, cluster in clusters.items():
+        urls.setdefault(cluster, []).append(url)
+    if len(urls) < 2:
+        return ""
+    listed = "; ".join(f"{cluster:016x} at {', '.join(each)}" for cluster, each in urls.items())
+    return f"The members belong to different clusters: {listed}"
+
+
+async def greetings(context: Context, urls: Iterable[str]) -> dict[str, HelloResult]:
+    """Return the greeting of each URL that accepts a client within the dial timeout."""
+    answers = {}
+
+    async def greet(url: str) -> None:
+        client = context.client(url)
+        _internal.use_only_given_endpoints(client)
+        with suppress(CoordinatorError):
+            async with client:
+                if (hello := _internal.connection_of(client).hello) is not None:
+                    answers[url] = hello
+
+    await asyncio.gather(*map(greet, urls))
+    return answers
+
+
+@asynccontextmanager
+async def checked_client(context: Context) -> AsyncIterator[Client]:
+    """Connect for a command that must not act on a member that has left the others.
+
+    The other endpoints are asked only if the cluster accounts for at most half of the endpoints,
+    so that a silent member of an intact cluster delays nothing.
+
+    Raises:
+        CommandError: Another endpoint serves a different, larger cluster.
+    """
+    async with context.client() as client:
+        own = _internal.connection_of(client).hello
+        if own is not None and 2 * len(own.endpoints) <= len(context.endpoints):
+            others = [url for url in context.endpoints if url != client.endpoint]
+            larger = {
+                url: hello.cluster
+                for url, hello in (await greetings(context, others)).items()
+                if len(hello.endpoints) > len(own.endpoints) and not hello.leaderless_ms
+            }
+            if problem := describe({client.endpoint: own.cluster, **larger}):
+                raise CommandError(f"{problem}. {ADVICE}")
+        yield client
