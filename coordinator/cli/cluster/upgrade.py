@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 import time
@@ -12,11 +13,12 @@ from urllib.parse import urlsplit
 
 from coordinator import __version__
 from coordinator.cli import output
+from coordinator.cli.cluster import split
 from coordinator.cli.cluster.endpoint import metrics_of
 from coordinator.cli.cluster.standby_wait import UNPREPARED_MAX, wait_for_standbys
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import seconds
-from coordinator_sdk import PermissionDenied
+from coordinator_sdk import PermissionDenied, _internal
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -31,6 +33,7 @@ LAG_ENTRIES = 100
 SILENT_SECONDS = 15.0
 """How long a member may be silent before the command gives up."""
 AGAIN = "then run the same command again to continue with the remaining members"
+_LOST_FILES = ("coordinator_not_serving", 'cause="lost_files"', 1.0)
 FIRST_RELEASES = {
     1: "0.1.0",
     2: "0.2.0",
@@ -82,7 +85,7 @@ async def upgrade(context: Context) -> None:
     context.arguments(0, 0)
     if context.flags.within <= 0:
         raise UsageError("--within: must be positive")
-    async with context.client() as client:
+    async with split.checked_client(context) as client:
         members = await client.cluster.members()
     rolling = _Upgrade(context, members)
     statuses = await rolling.require_health()
@@ -152,11 +155,12 @@ def _health_problem(statuses: dict[int, ClusterStatusResult]) -> str:
     """Describe what is wrong with members that all answer; empty if nothing is.
 
     Raises:
-        CommandError: A member has an alarm, which waiting does not clear.
+        CommandError: A member has an alarm or is in another cluster, which waiting does not fix.
     """
+    clusters = {output.clean(status.name): status.cluster for status in statuses.values()}
+    if problem := split.describe(clusters):
+        raise CommandError(f"{problem}. {split.ADVICE}")
     newest = max(status.commit_index for status in statuses.values())
-    if len({status.leader for status in statuses.values()} | {0}) != 2:  # 0 means no leader.
-        return "the members do not agree on a leader"
     for status in statuses.values():
         name = output.clean(status.name)
         if status.alarms:
@@ -164,8 +168,12 @@ def _health_problem(statuses: dict[int, ClusterStatusResult]) -> str:
                 f"{name} has the alarm {', '.join(status.alarms)}: `coordctl doctor` explains "
                 f"what to do; {AGAIN}"
             )
+        if not status.leader:
+            return f"{name} is not serving"
         if status.applied_index < newest - LAG_ENTRIES:
             return f"{name} has not caught up"
+    if len({status.leader for status in statuses.values()}) > 1:
+        return "the members do not agree on a leader"
     return ""
 
 
@@ -188,13 +196,18 @@ class _Upgrade:
         """Fetch the status of a member; None if it does not answer.
 
         The alarm of a full quota is left out, because a restart is how the quota is raised. That of
-        a full disk stays, because the member might not start again.
+        a full disk stays, because the member might not start again. A member that does not serve
+        counts as having no leader, even if it knows one.
         """
         if not member.client_urls:
             return None
         try:
-            async with self._context.client(member.client_urls[0]) as client:
+            client = self._context.client(member.client_urls[0])
+            _internal.use_only_given_endpoints(client)  # Or a healthy member might answer.
+            async with client:
                 status = await client.cluster.status()
+                if client.leaderless is not None:
+                    status.leader = 0
                 is_at_quota = "NOSPACE" in status.alarms and status.bytes_used >= status.bytes_quota
                 if is_at_quota and not any(
                     finding.kind == "no_space" and finding.member == status.member
@@ -212,6 +225,15 @@ class _Upgrade:
         return {
             member.member: answer for member, answer in zip(self._members, answers, strict=True)
         }
+
+    async def _refuse_lost_files(self, member: MemberInfo) -> None:
+        """Fail at once if a member has lost files, because it will not recover by itself."""
+        with contextlib.suppress(OSError):
+            if _LOST_FILES in await metrics_of(self._context, member.client_urls[0]):
+                raise CommandError(
+                    f"{member_name(member)} has lost files, and must not be restarted yet: "
+                    f"`coordctl doctor` explains what to do; {AGAIN}"
+                )
 
     async def require_health(self) -> dict[int, ClusterStatusResult]:
         """Wait until all members serve, agree on a leader and have caught up.
@@ -231,6 +253,9 @@ class _Upgrade:
             )
             if not reason:
                 return answered
+            for member in self._members:
+                if member not in silent and not answered[member.member].leader:
+                    await self._refuse_lost_files(member)
             # A lagging member catches up by itself; one that stays silent is down.
             timeout = SILENT_SECONDS if silent else self._context.flags.within
             if time.monotonic() >= begun + timeout:
