@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from ._base.cancellations import count_cancellations as count_cancellations
+from .cluster._backup_download import Download as Download
 
 if TYPE_CHECKING:
     from ._connection.connection import ClusterConnection

@@ -4254,8 +4254,9 @@ class Cluster:
     ) -> SnapshotInfo:
         """Back up the whole state into one file: a SQLite database with a checksum.
 
-        The backup comes from the connected member, and contains every change acknowledged before
-        the call, unless that member has lost files. No timeout applies.
+        The backup comes from the connected member or, if that is not serving or has a full disk,
+        from another of the given endpoints. It contains every change acknowledged before the call,
+        unless only a member that has lost files can provide it. No timeout applies.
 
         Args:
             target: The file. It is created or replaced only after the backup is complete and

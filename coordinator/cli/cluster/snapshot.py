@@ -19,10 +19,12 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output, tables, terminal
 from coordinator.cli.cluster import endpoint
+from coordinator.cli.cluster.split import checked_client
 from coordinator.cli.errors import ERROR, CommandError, UsageError
 from coordinator.cli.server.settings import add_log_settings, log_config
 from coordinator.config import ConfigError, values
 from coordinator.config.engines import RAFT, system_of
+from coordinator_sdk import _internal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -112,12 +114,15 @@ async def save(context: Context) -> None:
         raise CommandError("cannot write a backup to a terminal: specify a file, or use a pipe")
     # Messages must not mix with the backup on standard output.
     say = output.notify if _is_standard_output(target) else output.say
-    async with context.client() as client:
+    async with checked_client(context) as client:
+        download = _internal.Download(_internal.connection_of(client), _progress())
         try:
-            info = await client.cluster.snapshot(target, on_progress=_progress())
+            info = await download.save(target)
         except OSError as error:
             raise CommandError(f"cannot write {path}: {error.strerror or error}") from None
-        url = client.endpoint
+    url = download.url
+    if download.may_be_stale:
+        output.notify(f"Warning: {url} is not serving, so the backup may lack acknowledged writes")
     if context.is_json:
         details = {
             "file": path,

@@ -146,6 +146,11 @@ class ClusterConnection(LoopBound):
         return self.here()._rotation.all
 
     @property
+    def given_endpoints(self) -> list[Endpoint]:
+        """The endpoints that the application has named."""
+        return self._rotation.given
+
+    @property
     def own_address(self) -> str:
         """The local address of the socket; empty without a connection."""
         here = self.here()

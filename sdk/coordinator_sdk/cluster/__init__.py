@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from .._base.arguments import to_str_list
 from .._connection.connection import now
 from .._parts.part import ClientPart
-from .._threads import run_in_thread
 from ..protocol.audit import (
     Blame,
     BlameLine,
@@ -404,8 +402,9 @@ class Cluster(ClientPart):
     ) -> SnapshotInfo:
         """Back up the whole state into one file: a SQLite database with a checksum.
 
-        The backup comes from the connected member, and contains every change acknowledged before
-        the call, unless that member has lost files. No timeout applies.
+        The backup comes from the connected member or, if that is not serving or has a full disk,
+        from another of the given endpoints. It contains every change acknowledged before the call,
+        unless only a member that has lost files can provide it. No timeout applies.
 
         Args:
             target: The file. It is created or replaced only after the backup is complete and
@@ -424,12 +423,7 @@ class Cluster(ClientPart):
             Exhausted: The member is already making another backup.
             OSError: The file cannot be written.
         """
-        download = Download(self._link, on_progress)
-        try:
-            return await run_in_thread(download.run, target)
-        except asyncio.CancelledError:
-            download.stop()
-            raise
+        return await Download(self._link, on_progress).save(target)
 
     async def ping(self) -> float:
         """Ping the connected member, and return the round-trip time in seconds."""

@@ -17,7 +17,16 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from msgspec import Struct
 
-from ..errors import ClientError, ClusterMismatch, ConnectFailed, error_from_wire
+from .._threads import run_in_thread
+from ..errors import (
+    ClientError,
+    ClusterMismatch,
+    ConnectFailed,
+    CoordinatorError,
+    NoSpace,
+    Unavailable,
+    error_from_wire,
+)
 from ..reaching import connect
 from ._backup_target import BackupSink, GivenUp, opened
 
@@ -25,6 +34,7 @@ if TYPE_CHECKING:
     import socket
 
     from .._connection.connection import ClusterConnection
+    from .._connection.endpoints import Endpoint
 
 PATH = "/v1/maintenance/snapshot"
 CHUNK_BYTES = 256 << 10
@@ -32,6 +42,8 @@ DIGEST_BYTES = 32
 CONNECT_SECONDS = 30.0
 READ_TIMEOUT_SECONDS = 600.0
 """Generous, because the member makes the whole backup before it sends the first byte."""
+READY_SECONDS = 3.0
+"""The timeout of each step in asking another member whether it is ready."""
 STALL_SECONDS = 30.0
 """The longest silence during the TLS handshake and after the first byte."""
 
@@ -57,21 +69,40 @@ class Download:
     """One transfer. `run` blocks; `stop` may be called from any thread.
 
     Args:
-        link: The client's connection; its current endpoint, TLS settings and credential are used.
+        link: The client's connection; its endpoints, TLS settings and credential are used.
         progress: Called after every chunk, in the thread of `run`.
+
+    Attributes:
+        may_be_stale: Whether the backup came from a member that is not serving.
     """
 
     def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
         self._endpoint = endpoint = link.endpoint
-        self._context, self._name = (
-            link.tls_contexts.context(endpoint),
-            link.tls_contexts.name(endpoint),
-        )
+        self._others = [other for other in link.given_endpoints if other != endpoint]
+        self._is_serving = link.connected and link.leaderless is None
+        self._tls = {
+            each: (link.tls_contexts.context(each), link.tls_contexts.name(each))
+            for each in (endpoint, *self._others)
+        }
+        self.may_be_stale = False
         self._headers = dict(link.credentials.headers())
         self._cluster = link.conversation.cluster
         self._progress = progress
         self._is_stopped = threading.Event()
         self._connection = HTTPConnection(endpoint.host, endpoint.port)
+
+    @property
+    def url(self) -> str:
+        """The endpoint that was asked last, and so the source of a finished backup."""
+        return self._endpoint.url
+
+    async def save(self, target: str | os.PathLike[str] | BinaryIO) -> SnapshotInfo:
+        """Call `run` in a thread, and stop it upon cancellation."""
+        try:
+            return await run_in_thread(self.run, target)
+        except asyncio.CancelledError:
+            self.stop()
+            raise
 
     def stop(self) -> None:
         """Make `run` fail soon."""
@@ -100,13 +131,8 @@ class Download:
 
     def _transfer(self, file: BackupSink) -> SnapshotInfo:
         try:
-            with self._network_errors():
-                self._connection.sock = sock = self._connect()
-                sock.settimeout(READ_TIMEOUT_SECONDS)
-                self._connection.request("GET", PATH, headers=self._headers)
-                response = self._connection.getresponse()
-                sock.settimeout(STALL_SECONDS)
-                self._check(response)
+            response = self._find_backup()
+            self.may_be_stale = "coordinator-leaderless-ms" in response.headers
             size = int(response.headers["content-length"])
             digest = self._receive(response, file, size)
         finally:
@@ -115,18 +141,61 @@ class Download:
             raise ClientError("the backup was corrupted in transit: its checksum does not match")
         return SnapshotInfo(size, digest, int(response.headers["coordinator-snapshot-revision"]))
 
-    def _connect(self) -> socket.socket:
+    def _find_backup(self) -> HTTPResponse:
+        """Return the response of a member that sends a backup, or raise the current one's error."""
+        current = self._endpoint
+        if not self._is_serving:  # If it has lost files, it sends even outdated data.
+            return self._ask_others() or self._ask(current)
+        try:
+            return self._ask(current)
+        except (NoSpace, Unavailable):
+            if (response := self._ask_others()) is None:
+                raise
+            return response
+
+    def _ask_others(self) -> HTTPResponse | None:
+        """Ask the other endpoints that are ready; a frozen one would hold a request for minutes."""
+        for endpoint in self._others:
+            with contextlib.suppress(CoordinatorError), self._network_errors():
+                self._open(endpoint, READY_SECONDS, READY_SECONDS)
+                self._connection.request("GET", "/readyz")
+                with self._connection.getresponse() as readiness:
+                    if readiness.status != 200:
+                        continue
+                return self._ask(endpoint)
+        return None
+
+    def _ask(self, endpoint: Endpoint) -> HTTPResponse:
+        with self._network_errors():
+            sock = self._open(endpoint, CONNECT_SECONDS, STALL_SECONDS)
+            sock.settimeout(READ_TIMEOUT_SECONDS)
+            self._connection.request("GET", PATH, headers=self._headers)
+            response = self._connection.getresponse()
+            sock.settimeout(STALL_SECONDS)
+            self._check(response)
+        return response
+
+    def _open(
+        self, endpoint: Endpoint, connect_seconds: float, stall_seconds: float
+    ) -> socket.socket:
         """Connect like the rest of the client, to whichever address of the host answers."""
 
         async def connected() -> socket.socket:
-            async with asyncio.timeout(CONNECT_SECONDS):
-                return await connect(self._endpoint.host, self._endpoint.port)
+            async with asyncio.timeout(connect_seconds):
+                return await connect(endpoint.host, endpoint.port)
 
-        connection = asyncio.run(connected())
-        connection.settimeout(STALL_SECONDS)
-        if self._context is None:
-            return connection
-        return self._context.wrap_socket(connection, server_hostname=self._name)
+        if self._is_stopped.is_set():
+            raise ConnectFailed("the backup was canceled")
+        self._connection.close()
+        self._endpoint = endpoint
+        self._connection = HTTPConnection(endpoint.host, endpoint.port)
+        sock = asyncio.run(connected())
+        sock.settimeout(stall_seconds)
+        context, name = self._tls[endpoint]
+        if context is not None:
+            sock = context.wrap_socket(sock, server_hostname=name)
+        self._connection.sock = sock
+        return sock
 
     @contextlib.contextmanager
     def _network_errors(self) -> Iterator[None]:
