@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader"
           description: "Writes and default reads fail on this member. Serializable reads still work, but may be stale."
-          action: "Start the members that are down, or repair the network between them."
+          action: "Run `coordctl doctor` first. Do not restart a member that has lost files. Otherwise, start the members that are down, or repair the network between them."
           page: howto/alerts.md#coordinatornoleader
       - alert: CoordinatorNotServing
         expr: coordinator_not_serving{cause!="no_leader"} == 1
@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running, but not serving ({{ $labels.cause }})"
           description: "Its clients move to other members. One more failure may cause an outage."
-          action: "Run `coordctl doctor`. Check the member's disk or, for no_link, its outgoing peer connections."
+          action: "Run `coordctl doctor`. Do not restart a member that has lost files. Otherwise, check the member's disk or, for no_link, its outgoing peer connections."
           page: howto/alerts.md#coordinatornotserving
       - alert: CoordinatorMembersApart
         expr: (min by (job, Remote) (etcd_network_active_peers) == 0) and on (job) (min by (job) (up) == 1)
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: "A member cannot reach {{ $labels.Remote }}, although all members are up"
           description: "One more failure may cause an outage."
-          action: "Check the firewalls, certificates, and addresses of the peer ports."
+          action: "Run `coordctl doctor`, which detects a member of another cluster. Check the firewalls, certificates, and addresses of the peer ports."
           page: howto/alerts.md#coordinatormembersapart
       - alert: CoordinatorLeaderChanges
         expr: max by (job) (changes(coordinator_raft_term[15m])) > 3

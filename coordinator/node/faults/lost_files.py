@@ -27,7 +27,10 @@ _log = logging.getLogger("coordinator.node")
 CHECK_SECONDS: Final = 1.0
 """The interval between two checks, whether or not the member writes."""
 ADVICE: Final = (
-    "Do not restart the member yet. If the files were moved, move them back, and it resumes. "
+    "Do not restart the member yet. If the files were moved within their file system, move them "
+    "back, and it resumes. Never put a copy in their place, or move them back from another file "
+    "system: they may lack the last writes. If only state.db-wal is lost, save a backup with "
+    "`coordctl snapshot save`, and then try a graceful restart. "
     "Otherwise, if a majority of the members has its files, make sure that they run; then remove "
     "this member, add it again, and restart it with an empty data directory. Without such a "
     "majority, stop any intact members and run `coordctl snapshot salvage` for them, and save a "
