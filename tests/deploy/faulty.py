@@ -1,7 +1,8 @@
 """``python -m tests.deploy.faulty serve ...``: a member that has faults when a test wants them.
 
 The folder that the variable FAULTS names says which: ``slow_disk`` holds how many seconds each sync
-takes longer, ``wrong_memory`` a key whose value is altered once, in memory alone.
+takes longer, ``wrong_memory`` a key whose value is altered once, in memory alone. While
+``slow_rebuild`` is not empty, a member that has diverged stays so.
 """
 
 from __future__ import annotations
@@ -13,13 +14,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from coordinator.cli.serve import main
+from coordinator.engines.raft.rebuild import Rebuild
 from coordinator.node.faults.comparison import Comparison
 from coordinator.state.keyspace.records import USER
 
 if TYPE_CHECKING:
     from _typeshed import FileDescriptorLike
 
-SLOW_DISK, WRONG_MEMORY = "slow_disk", "wrong_memory"
+SLOW_DISK, SLOW_REBUILD, WRONG_MEMORY = "slow_disk", "slow_rebuild", "wrong_memory"
 
 
 def path_of(fault: str) -> Path:
@@ -37,7 +39,7 @@ def wanted(fault: str) -> str:
 
 def add_faults() -> None:
     """Have syncs and memory do what the folder says."""
-    sync, tick = os.fdatasync, Comparison.tick
+    sync, tick, request_state = os.fdatasync, Comparison.tick, Rebuild._request_state
 
     def slow_sync(fd: FileDescriptorLike) -> None:
         sync(fd)
@@ -54,7 +56,12 @@ def add_faults() -> None:
             path_of(WRONG_MEMORY).unlink()
         tick(self)
 
+    def request_state_late(self: Rebuild, now_ms: int) -> None:
+        if not wanted(SLOW_REBUILD):
+            request_state(self, now_ms)
+
     os.fdatasync = slow_sync
+    Rebuild._request_state = request_state_late  # type: ignore[method-assign]
     Comparison.tick = tick_after_fault  # type: ignore[method-assign]
 
 

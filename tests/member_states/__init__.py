@@ -1,0 +1,1 @@
+"""Tests each tool of an operator beside a member in each state."""
