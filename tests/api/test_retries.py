@@ -186,6 +186,23 @@ async def test_a_client_that_is_forgotten_during_its_greeting_applies_nothing_tw
             socket.inner.transport.abort()
 
 
+async def test_a_failed_read_resumes_no_client(
+    member: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The member may not have applied the entry that forgets the client, so the log decides."""
+    node, client = member.node, await write_and_vanish(member)
+    async with member.web_socket(greet=False) as socket:
+        with proposals_held(member), monkeypatch.context() as patch:
+            reads = []
+            patch.setattr(type(node), "read", lambda self, done: reads.append(done))
+            node.propose(ClientsSeen([], [(client, node.machine.index)]), done=lambda _: None)
+            greeting = asyncio.create_task(socket.greet(client=client))
+            await until(lambda: reads)
+            for done in reads:
+                done(Unavailable("the leader did not confirm the read"))
+        assert not (await greeting).resumed
+
+
 async def test_a_client_that_is_close_to_eviction_is_not_resumed_by_a_read(
     member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:

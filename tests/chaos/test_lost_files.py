@@ -174,3 +174,22 @@ async def test_a_member_without_its_files_is_no_part_of_a_majority(tmp_path):
         assert leader.status(START_SECONDS)["revision"] == before
         await until(lambda: leader.status(START_SECONDS)["role"] != "leader", interval=0.1)
         assert await status_of(victim, "/v1/maintenance/snapshot") == 503
+
+
+async def test_an_affected_peer_with_newer_data_blocks_no_backup(tmp_path):
+    """The members lose their files one after another, and even the first can still be saved."""
+    async with running(tmp_path) as cluster:
+        leader = await leader_of(cluster)
+        first, second = [member for member in cluster.members if member is not leader]
+        rename(first)
+        await until_out_of_service(first)
+        async with Client(leader.url) as client:
+            await client.kv.put("key", "newer")
+
+        async def backup_has_status(expected):
+            return await status_of(first, "/v1/maintenance/snapshot") == expected
+
+        await poll(lambda: backup_has_status(503), deadline=START_SECONDS)
+        rename(second)
+        rename(leader)
+        await poll(lambda: backup_has_status(200), deadline=START_SECONDS)

@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -118,6 +119,18 @@ async def test_a_lost_database_is_saved_and_never_created_again(tmp_path: Path):
         assert not store.path.exists()
 
 
+async def test_a_graceful_restart_repairs_a_lost_write_ahead_file(tmp_path: Path):
+    """The advice for ``state.db-wal`` works: both the backup and the restart keep the writes."""
+    path = tmp_path / "data"
+    async with running(path) as node:
+        await put(node, b"a", b"1")
+        (path / "state.db-wal").unlink()
+        await until_out_of_service(node)
+        assert (await node.save_backup(tmp_path / "backup")).keys == 1
+    async with running(path) as node:
+        assert await get(node, b"a") == b"1"
+
+
 async def test_a_copy_does_not_undo_a_truncation(tmp_path: Path):
     """The copy lacks the writes that followed it."""
     async with running(tmp_path) as node:
@@ -188,3 +201,19 @@ async def test_an_embedded_test_server_is_not_checked(tmp_path: Path):
         assert await lost_file(node) is None
     finally:
         await node.stop()
+
+
+async def test_an_unreadable_directory_does_not_end_a_loss(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """A check that fails is no proof that the files are back."""
+    async with running(tmp_path) as node:
+        await settle(node, tmp_path / "log" / "identity")
+        segment = only_file(tmp_path, "log/*.log")
+        segment.unlink()
+        await until_out_of_service(node)
+        unreadable = AsyncMock(side_effect=PermissionError())
+        monkeypatch.setattr(type(node._booted.directory), "lost_file", unreadable)
+        await until(lambda: unreadable.await_count >= 2, interval=0.01)
+        assert node.serving.lost_file == str(segment)
+        assert not node.is_ready()

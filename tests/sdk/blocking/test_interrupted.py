@@ -219,6 +219,24 @@ def test_an_interrupted_iteration_loses_no_message(server: FakeServer, client: s
     assert got == [str(index).encode() for index in range(len(got))]
 
 
+def test_a_checkpoint_never_passes_a_message_that_an_interruption_held_back(
+    client: sync.Client,
+) -> None:
+    """A program that saves its checkpoint after a signal gets that message when it restarts."""
+    client.topics.publish("orders.created", b"first")
+    with client.topics.subscribe("orders.>", start="earliest") as messages:
+        next(messages)
+        for step in itertools.count(1):
+            before = messages.checkpoint
+            client.topics.publish("orders.created", b"next")
+            if not Interrupter(step, every=False).run(lambda: next(messages)):
+                break
+            assert messages.checkpoint == before
+            next(messages)
+            assert messages.checkpoint != before
+    assert step > 1
+
+
 @pytest.mark.medium
 def test_an_interrupted_exit_is_cleaned_up_in_the_background(
     server: FakeServer, client: sync.Client
