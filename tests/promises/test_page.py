@@ -28,6 +28,8 @@ from coordinator_sdk.cache import _RETAIN_SECONDS
 from coordinator_sdk.limits._batches import SPENDING_SECONDS
 from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX
 from coordinator_sdk.protocol.topics import Retention
+from coordinator_sdk.sessions import DEFAULT_TTL
+from tests.drill.availability.results import GOAL_ROUND_TRIP_MS
 from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_TTL
 from tests.promises.shortcuts import Test, shortcuts
 from tests.simulation.doubt import LATE_SECONDS
@@ -81,7 +83,12 @@ def figures() -> dict[str, list[str]]:
             f"{MARGIN_SECONDS_MIN} s",
             f"{_PAUSES.cap:g} s",
         ],
-        "short-outages": [f"{SHORTEST_TTL:g} s"],
+        "short-outages": [
+            f"{DEFAULT_TTL:g} s",
+            f"{DEFAULT_TTL / 3:.1f} s",
+            f"{SHORTEST_TTL:g} s",
+            f"{GOAL_ROUND_TRIP_MS} ms",
+        ],
         "bounded-release": [f"{LEAVE_SECONDS:g} s"],
         "release-on-exit": [f"{SWEEP_SECONDS} s", f"{EXIT_SECONDS:g} s"],
         "eventual-expiry": [f"{EXPIRY_LATE_SECONDS:g} s"],
