@@ -206,6 +206,11 @@ class DataDirectory:
         if _IDENTITY not in names:
             if self.state_path.exists():
                 raise StorageDamaged(f"the identity file for {self.log_path} is missing; {REMEDY}")
+            if Path(f"{self.state_path}.restore").exists():
+                raise StorageDamaged(
+                    f"a restore into {self.path} was interrupted: empty the directory, and run "
+                    "the same `coordctl snapshot restore` again"
+                )
             return None
         path = self.identity_path
         decoded = decode_identity(path, read_file(self._files, str(path)))
