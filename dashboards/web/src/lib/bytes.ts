@@ -8,7 +8,8 @@ type EncodingOf<F extends string> = F extends "value" | "payload" ? "encoding" :
 type Encoded<T> = T & { [K in keyof T & string as EncodingOf<K>]: "base64" };
 type WithBytes<F extends string> = { [K in F]?: string } & { [K in EncodingOf<F>]?: string };
 
-const strict = new TextDecoder("utf-8", { fatal: true });
+// Despite its name, `ignoreBOM` keeps a byte order mark in the text.
+const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const CHUNK = 8192;
 
 function encodingOf(field: string): string {
@@ -77,6 +78,15 @@ export function textOf(bytes: Uint8Array): string | null {
 /** Bytes for people: text if they are text, hexadecimal digits otherwise. */
 export function shown(bytes: Uint8Array): string {
   return textOf(bytes) ?? `0x${hex(bytes)}`;
+}
+
+/** Like `shown`, for at most `limit` bytes. An ellipsis marks a cut, which never splits a character. */
+export function abridged(bytes: Uint8Array, limit: number): string {
+  if (bytes.length <= limit) return shown(bytes);
+  let end = limit;
+  // A UTF-8 character has up to three continuation bytes.
+  while (end > limit - 3 && (bytes[end]! & 0xc0) === 0x80) end--;
+  return `${shown(bytes.subarray(0, end))}…`;
 }
 
 /** Compare in byte order: negative if `a` comes first, positive if `b` does, 0 if equal. */

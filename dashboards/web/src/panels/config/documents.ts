@@ -2,14 +2,14 @@
 
 import type { KeyValue } from "coordinator-sdk/protocol";
 
-import { base64Of, bytesOf, encodeText, rangeBelow, shown, textOf, utf8, type Bytes, type KeyRange } from "../../lib/bytes";
+import { base64Of, bytesOf, encodeText, rangeBelow, shown, utf8, type Bytes, type KeyRange } from "../../lib/bytes";
+import { fieldText, indented } from "../../lib/json";
 
 const BESIDE = "#change";
 
-/** The record in the key beside a document. */
+/** The record in the key beside a document, without its field `trial`, which is read as text. */
 interface Change {
   reason?: string;
-  trial?: unknown;
   share?: number;
   instances?: string[];
 }
@@ -53,28 +53,26 @@ function documentOf(
   beside: KeyValue | undefined,
   key: string,
 ): ConfigDocument {
-  const change = (parsed(beside) ?? {}) as Change;
+  const text = shown(bytesOf(kv, "value"));
+  const changeText = shown(bytesOf(beside, "value"));
+  const change = (parsed(changeText) ?? {}) as Change;
   const isLast = beside !== undefined && beside.mod_revision >= kv.mod_revision;
   const triedBy = [...(change.share ? [`${change.share}% of instances`] : []), ...(change.instances ?? [])];
   return {
     name,
     keys: [base64Of(kv, "key"), encodeText(key + BESIDE)],
     revision: isLast ? beside.mod_revision : kv.mod_revision,
-    value: pretty(parsed(kv)) ?? shown(bytesOf(kv, "value")),
+    value: indented(text) ?? text,
     reason: isLast ? (change.reason ?? "") : "",
-    trial: pretty(change.trial) ?? "",
+    trial: indented(fieldText(changeText, "trial")) ?? "",
     triedBy: triedBy.join(", "),
   };
 }
 
-function parsed(kv: KeyValue | undefined): unknown {
+function parsed(text: string): unknown {
   try {
-    return JSON.parse(textOf(bytesOf(kv, "value")) ?? "");
+    return JSON.parse(text);
   } catch {
     return undefined;
   }
-}
-
-function pretty(value: unknown): string | undefined {
-  return value === undefined ? undefined : JSON.stringify(value, null, 2);
 }

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { ConsumerGroupInfo, DeadLetter } from "coordinator-sdk/protocol";
 
-  import { bytesOf, shown } from "../../lib/bytes";
+  import { abridged, bytesOf } from "../../lib/bytes";
   import { count } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
@@ -55,7 +55,7 @@
 </script>
 
 {#snippet payload(letter: DeadLetter)}
-  <span class="lines"><span class="name">{shown(bytesOf(letter, "payload").subarray(0, 900))}</span></span>
+  <span class="lines"><span class="name">{abridged(bytesOf(letter, "payload"), 900)}</span></span>
 {/snippet}
 {#snippet actions(letter: DeadLetter)}
   {@const { id, topic, sequence } = letter}

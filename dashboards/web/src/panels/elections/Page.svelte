@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { ElectionInfo, ElectionLeader } from "coordinator-sdk/protocol";
 
-  import { bytesOf, shown } from "../../lib/bytes";
+  import { abridged, bytesOf } from "../../lib/bytes";
   import type { Kind } from "../../lib/grants";
   import { plural } from "../../lib/format";
   import { fullName, holderName, ownerNote } from "../../lib/holders";
@@ -45,14 +45,14 @@
   ];
 
   function valueOf(leader: ElectionLeader): string {
-    return shown(bytesOf(leader, "value")).slice(0, VALUE_MAX);
+    return abridged(bytesOf(leader, "value"), VALUE_MAX);
   }
 </script>
 
 <Grants kind={ELECTIONS} columns={COLUMNS}>
   {#snippet details(leader)}
     {#if leader.value}
-      <span class="small">Value: <span class="name">{valueOf(leader)}</span></span>
+      <span class="small">Value: <span class="name verbatim">{valueOf(leader)}</span></span>
     {/if}
   {/snippet}
   {#snippet loss(leader, next)}

@@ -27,10 +27,13 @@
   const begin = restored === null ? bytesOf(base, "value") : fromBase64(restored);
   const isText = textOf(begin) !== null;
   let typed = $state(textOf(begin) ?? hex(begin));
+  // A browser's text area converts every line ending to LF.
+  const lineEndings = new Set(textOf(begin)?.match(/\r\n?|\n/g));
+  const lineEnding = lineEndings.size === 1 ? [...lineEndings][0]! : "\n";
   const isWell = $derived(isText || /^([0-9a-f]{2})*$/i.test(typed));
 
   function bytes(): Uint8Array {
-    if (isText) return utf8(typed);
+    if (isText) return utf8(typed === textOf(begin) ? typed : typed.replaceAll("\n", lineEnding));
     return Uint8Array.from(typed.match(/../g) ?? [], (digits) => Number.parseInt(digits, 16));
   }
 </script>
@@ -50,6 +53,9 @@
       The value will be saved only if the key still does not exist.
     {/if}
   </p>
+  {#if lineEndings.size > 1}
+    <p class="small warn" data-fact="line-endings">This value has mixed line endings. Editing it converts all of them to LF.</p>
+  {/if}
   <label for="{uid}-value">{isText ? "Value" : "Value (hexadecimal)"}</label>
   <textarea id="{uid}-value" class="mono" rows="10" spellcheck="false" bind:value={typed}></textarea>
 </Confirm>

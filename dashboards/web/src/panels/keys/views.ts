@@ -1,6 +1,7 @@
 /** A value for people: as text, as indented JSON, or as a table of hexadecimal digits. */
 
-import { hex, textOf } from "../../lib/bytes";
+import { abridged, hex, textOf } from "../../lib/bytes";
+import { indented } from "../../lib/json";
 
 export type View = "text" | "json" | "hex";
 
@@ -11,20 +12,14 @@ const ROW = 16;
 export function bestView(bytes: Uint8Array): View {
   const text = textOf(bytes);
   if (text === null) return "hex";
+  if (bytes.length > SHOWN_BYTES_MAX) return "text";
   return /^\s*[[{]/.test(text) && indented(text) !== null ? "json" : "text";
 }
 
-export function indented(text: string): string | null {
-  try {
-    return JSON.stringify(JSON.parse(text), null, 2);
-  } catch {
-    return null;
-  }
-}
-
 export function render(bytes: Uint8Array, view: View): string {
-  const text = view === "hex" ? null : textOf(bytes.subarray(0, SHOWN_BYTES_MAX));
+  const text = view === "hex" ? null : textOf(bytes);
   if (text === null) return table(bytes);
+  if (bytes.length > SHOWN_BYTES_MAX) return `${abridged(bytes, SHOWN_BYTES_MAX)} (${bytes.length} bytes in total)`;
   return view === "json" ? (indented(text) ?? text) : text;
 }
 
