@@ -44,7 +44,12 @@
   });
 
   $effect(() => {
-    document.title = `${panel?.title ?? "Not found"} – Coordinator`;
+    // In a key's URL, the name follows its encoding.
+    const name = place.panel === "keys" ? place.name.replace(/^key\//, "") : place.name;
+    document.title = [name, panel?.title ?? "Not found", "Coordinator"].filter(Boolean).join(" – ");
+  });
+
+  $effect(() => {
     isMenuOpen = false;
     // Scroll a new page to its top and focus it; on the first load the browser does that.
     if (shownPanel && shownPanel !== place.panel) {

@@ -12,7 +12,7 @@ import type { cluster } from "./cluster.svelte";
 import { session } from "./session.svelte";
 
 /** The groups of the menu, in order. The first has no heading. */
-export const GROUPS = ["Main", "Work", "Coordination", "Data", "Administration"] as const;
+export const GROUPS = ["Main", "More", "Administration"] as const;
 
 /** A kind of record that the Overview counts, and its label; `domain` if another domain stores it. */
 interface Counted {
@@ -30,7 +30,7 @@ interface Probe {
 
 export interface PanelFacts {
   title: string;
-  /** Its group in the menu; "Coordination" by default. */
+  /** Its group in the menu; "More" by default. */
   group?: (typeof GROUPS)[number];
   /** Its position in the group. */
   order?: number;
@@ -59,7 +59,7 @@ export interface Panel extends PanelFacts {
   loadItem?: Panel["loadPage"] | undefined;
 }
 
-const DEFAULT_ORDER = 55;
+const DEFAULT_ORDER = 75;
 const facts = import.meta.glob<PanelFacts>("../panels/*/panel.ts", {
   eager: true,
   import: "default",
@@ -70,7 +70,7 @@ export const panels = Object.entries(facts)
   .map(([path, panel]) => {
     const folder = path.slice(0, path.lastIndexOf("/"));
     return {
-      group: "Coordination",
+      group: "More",
       order: DEFAULT_ORDER,
       ...panel,
       name: folder.slice(folder.lastIndexOf("/") + 1),

@@ -5,7 +5,6 @@
   import { count } from "../lib/format";
   import { holdersOf, withRecent, type Holder, type Kind } from "../lib/grants";
   import { holderName } from "../lib/holders";
-  import { place } from "../state/place.svelte";
   import { hideReleasedLocks } from "../state/resolved";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
@@ -23,7 +22,7 @@
       .map((info) => ({ info, ...kind.grantOf(info) }))
       .filter((grant) => grant.holder || grant.shared),
   );
-  /** The locks that had waiters when the list was loaded, or when the user last asked. A live set would move rows. */
+  /** The locks that had waiters when the list was loaded. A live set would move rows. */
   let contended = $state.raw(new Set<string>());
   const hasLocks = $derived(kind.domain === "locks" && answer.value !== undefined);
   $effect.pre(() => {
@@ -48,11 +47,6 @@
     contended = new Set(held.filter((grant) => grant.waiting).map(({ name }) => name));
   }
 
-  function showContendedFirst(): void {
-    place.filter(`sort-${kind.noun}`, "");
-    raiseContended();
-  }
-
   function wordsOf(info: Info): string[] {
     return holdersOf(kind.grantOf(info)).flatMap((party) => [holderName(party), party.owner]);
   }
@@ -65,8 +59,4 @@
   {columns}
   {wordsOf}
   about={kind.about(held.length, waiting) + (free ? ` Also showing ${count(free)} recently used.` : "")}
->
-  {#snippet controls()}
-    {#if hasLocks && items.length}<button type="button" onclick={showContendedFirst}>Show contended first</button>{/if}
-  {/snippet}
-</Listing>
+/>

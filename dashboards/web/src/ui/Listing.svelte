@@ -37,8 +37,6 @@
     isOfCluster?: boolean;
     /** The detail page; omitted if the caller handles a URL with a name. */
     detail?: Snippet<[T]>;
-    /** Controls that are shown before the filter. */
-    controls?: Snippet;
   }
 
   let {
@@ -53,7 +51,6 @@
     command = "",
     isOfCluster = false,
     detail,
-    controls,
   }: Props = $props();
 
   const NAME: Column<T> = { title: "Name", kind: "name", value: ({ name }) => name };
@@ -78,7 +75,7 @@
 {:else}
   <Head {title}>
     {#snippet summary()}{#if of.value}{about}{/if}{/snippet}
-    {#snippet actions()}{@render controls?.()}<Filter label="Filter {title.toLowerCase()}" />{/snippet}
+    {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{/snippet}
   </Head>
   <Card>
     <List

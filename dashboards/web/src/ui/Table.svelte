@@ -47,6 +47,7 @@
   });
   const rows = $derived(ordered.slice(0, step + extraRows));
   const visible = $derived(fitted(columns, width || Infinity, order));
+  const moved = $derived(columns.filter((column) => column.movesBelowName && !visible.includes(column)));
   const isStacked = $derived(width > 0 && widthOf(visible) > width);
   keepFocus(() => rows);
 
@@ -121,7 +122,10 @@
                 {:else}
                   {@render content(column, item)}
                 {/if}
-                {#if at === 0}<Badges {findings} />{/if}
+                {#if at === 0}
+                  <Badges {findings} />
+                  {#each moved as other (other.title)}<span class="note">{@render content(other, item)}</span>{/each}
+                {/if}
                 {#if note}<span class="note small dim" class:clamped={href}>{note}</span>{/if}
               </div>
             </td>

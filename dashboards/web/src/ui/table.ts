@@ -23,6 +23,8 @@ export interface Column<T> {
   width?: number;
   /** Whether a narrow screen may omit the column, because the detail page has the same data. */
   isOptional?: boolean;
+  /** Whether the first cell shows the content while the column is omitted. */
+  movesBelowName?: boolean;
   /** Whether only screen readers get the title, as for a column of buttons. */
   isTitleHidden?: boolean;
 }

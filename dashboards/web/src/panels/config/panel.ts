@@ -4,8 +4,8 @@ import { keysOf } from "./documents";
 
 export default {
   title: "Configuration",
-  group: "Data",
-  order: 20,
+  group: "More",
+  order: 100,
   letter: "n",
   isUsed: async (client, { namespace, ...probe }) => {
     // The request could be denied to a user who may read only some keys, so that user keeps the entry.

@@ -2,7 +2,7 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Consumer groups",
-  group: "Work",
+  group: "More",
   order: 10,
   needs: "topic:subscribe",
   counts: { kind: "group", title: "Consumer groups", domain: "topics" },

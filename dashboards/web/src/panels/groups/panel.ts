@@ -2,8 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Groups",
-  group: "Coordination",
-  order: 20,
+  group: "More",
+  order: 50,
   needs: "lock:read",
   counts: { kind: "holder", title: "Group participants" },
   isUsed: async (client, probe) => (await client.call("groups.list", probe)).groups.length > 0,

@@ -2,7 +2,7 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Jobs",
-  group: "Work",
+  group: "More",
   order: 20,
   letter: "j",
   needs: "job:read",

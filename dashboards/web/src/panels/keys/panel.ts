@@ -2,7 +2,7 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Keys",
-  group: "Data",
-  order: 10,
+  group: "More",
+  order: 90,
   letter: "k",
 } satisfies PanelFacts;

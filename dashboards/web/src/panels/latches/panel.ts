@@ -2,8 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Latches",
-  group: "Coordination",
-  order: 30,
+  group: "More",
+  order: 60,
   needs: "lock:read",
   counts: { kind: "latch", title: "Latches" },
   isUsed: async (client, probe) => (await client.call("latches.list", probe)).latches.length > 0,

@@ -2,8 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Rate limits",
-  group: "Coordination",
-  order: 40,
+  group: "More",
+  order: 70,
   needs: "limit:read",
   counts: { kind: "limit", title: "Rate limits" },
   isUsed: async (client, probe) => (await client.call("limits.list", probe)).limits.length > 0,

@@ -8,6 +8,7 @@
   import { recentLocks, type ListedLock } from "../../state/recent-locks.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import LockState, { stateText } from "../../ui/LockState.svelte";
   import Since from "../../ui/Since.svelte";
   import type { Column } from "../../ui/table";
 
@@ -62,30 +63,48 @@
   }
 
   function heldText({ holder, last }: ListedLock): string {
-    if (last) return `Free, used ${span(ticking.now - last.time_ms)} ago`;
+    if (last) return `Last used ${span(ticking.now - last.time_ms)} ago`;
     return holder ? span(ticking.now - holder.since_ms) : "";
   }
 
   const COLUMNS: Column<ListedLock>[] = [
+    {
+      title: "State",
+      width: 160,
+      value: ({ last, waiting }) => (last ? 1 : -waiting),
+      text: stateText,
+      cell: lockState,
+      isOptional: true,
+      movesBelowName: true,
+    },
     {
       title: "Holder",
       kind: "name",
       value: ({ holder, last }) => (holder ? holderName(holder) : last && holderName(last)),
       note: holderNote,
       tone,
+    },
+    {
+      title: "Held for",
+      kind: "age",
+      width: 110,
+      value: ({ holder }) => holder?.since_ms,
+      text: heldText,
+      cell: held,
+      tone,
       isOptional: true,
     },
-    { title: "Held for", kind: "age", width: 110, value: ({ holder }) => holder?.since_ms, text: heldText, cell: held, tone },
-    { title: "Waiting", kind: "number", width: 90, value: ({ waiting }) => waiting },
+    { title: "Waiting", kind: "number", width: 90, value: ({ waiting }) => waiting, isOptional: true },
     { title: "Fencing token", kind: "number", width: 130, value: ({ holder }) => holder?.token, isOptional: true },
     { title: "Reason", value: ({ holder }) => holder?.reason, isOptional: true },
   ];
 </script>
 
+{#snippet lockState(lock: ListedLock)}<LockState {lock} />{/snippet}
 {#snippet held({ holder, last }: ListedLock)}
   <span class="held">
     {#if last}
-      <span>Free, used</span> <span class="small"><Since ms={last.time_ms} /> ago</span>
+      <span>Last used</span> <span class="small"><Since ms={last.time_ms} /> ago</span>
     {:else if holder}<Since ms={holder.since_ms} />{/if}
   </span>
 {/snippet}

@@ -5,6 +5,7 @@
   import { fullName } from "../../lib/holders";
   import { recentLocks, type ListedLock } from "../../state/recent-locks.svelte";
   import { hideReleasedLocks } from "../../state/resolved";
+  import LockState from "../../ui/LockState.svelte";
   import Since from "../../ui/Since.svelte";
   import Summary from "./Summary.svelte";
   import { polled } from "./polled";
@@ -33,8 +34,8 @@
   isByName
   empty="No locks are held"
 >
-  {#snippet detail({ holder, holders, shared, waiting, last })}
-    {#if waiting}<span class="dim">{count(waiting)} waiting ·</span>{/if}
+  {#snippet badge(lock)}<LockState {lock} />{/snippet}
+  {#snippet detail({ holder, holders, shared, last })}
     {#if last}
       <span class="dim">used <Since ms={last.time_ms} /> ago by <span class="name">{fullName(last)}</span></span>
     {:else if shared}

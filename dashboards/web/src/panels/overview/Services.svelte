@@ -3,6 +3,7 @@
   import type { ServiceSummary } from "coordinator-sdk/protocol";
 
   import { count } from "../../lib/format";
+  import { place } from "../../state/place.svelte";
   import { serviceSummaries } from "../../state/services.svelte";
   import { session } from "../../state/session.svelte";
   import { STATUSES, trouble } from "../../ui/statuses";
@@ -36,7 +37,7 @@
     items={services}
     nameOf={({ service }) => service}
     total={services.length === 1 ? "service" : "services"}
-    empty="No services are registered"
+    empty="No services are registered {place.inNamespace}"
   >
     {#snippet detail(service)}
       {@const { statuses, instances } = service}

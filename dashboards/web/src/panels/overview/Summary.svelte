@@ -4,7 +4,7 @@
 
   import { count } from "../../lib/format";
   import { health, toneOf } from "../../state/health.svelte";
-  import { href, place } from "../../state/place.svelte";
+  import { href } from "../../state/place.svelte";
   import type { Resource } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Loaded from "../../ui/Loaded.svelte";
@@ -23,10 +23,12 @@
     /** Whether to sort the shown items by name, because their relevance changes all the time. */
     isByName?: boolean;
     empty: string;
+    /** The state of an item, which follows its name. */
+    badge?: Snippet<[T]>;
     detail: Snippet<[T]>;
   }
 
-  let { title, panel, of, items, nameOf, total, counted, isByName = false, empty, detail }: Props = $props();
+  let { title, panel, of, items, nameOf, total, counted, isByName = false, empty, badge, detail }: Props = $props();
 
   const SHOWN = 6;
   const troubled = $derived(new Set(health.on(panel).map(({ name }) => name)));
@@ -47,9 +49,12 @@
           {@const name = nameOf(item)}
           {@const findings = health.about(panel, name)}
           <li>
-            <span class="cut">
-              {#if findings.length}<span class={toneOf(findings)} role="img" aria-label="Has an issue">▲</span>{/if}
-              <a class="name" href={href(panel, [name])}>{name}</a>
+            <span class="row">
+              <span class="cut">
+                {#if findings.length}<span class={toneOf(findings)} role="img" aria-label="Has an issue">▲</span>{/if}
+                <a class="name" href={href(panel, [name])}>{name}</a>
+              </span>
+              {@render badge?.(item)}
             </span>
             <span class="detail">{@render detail(item)}</span>
           </li>
@@ -57,7 +62,7 @@
       </ul>
       {#if items.length > SHOWN}<a class="small" href={href(panel)}>{count(items.length - SHOWN)} more</a>{/if}
     {:else}
-      <p class="dim">{empty} {place.inNamespace}.</p>
+      <p class="dim">{empty}.</p>
     {/if}
   </Loaded>
 </Card>
@@ -68,6 +73,11 @@
     grid-template-columns: minmax(42%, 1fr) minmax(0, auto);
     gap: 12px;
     padding: 5px 0;
+  }
+
+  .row {
+    gap: 2px 8px;
+    align-self: start;
   }
 
   li a {

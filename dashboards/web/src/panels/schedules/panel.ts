@@ -2,7 +2,7 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Schedules",
-  group: "Work",
+  group: "More",
   order: 30,
   letter: "c",
   needs: "schedule:read",

@@ -2,8 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Semaphores",
-  group: "Coordination",
-  order: 10,
+  group: "More",
+  order: 40,
   letter: "p",
   needs: "lock:read",
   counts: { kind: "holder", title: "Semaphore holders" },

@@ -2,8 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Wait graph",
-  group: "Coordination",
-  order: 90,
+  group: "More",
+  order: 80,
   letter: "q",
   needs: "lock:read",
   isLiveOnly: true,
