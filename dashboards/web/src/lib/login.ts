@@ -22,7 +22,8 @@ export async function logOut(): Promise<void> {
 export async function refusalOf(answer: Response): Promise<CoordinatorError> {
   try {
     const { error } = (await answer.json()) as { error: { code: string; message: string } };
-    return new CoordinatorError(error.code, error.message);
+    // The prefix is meant for etcd's clients, which match the whole text.
+    return new CoordinatorError(error.code, error.message.replace(/^etcdserver: /, ""));
   } catch {
     return new CoordinatorError("error", `the member responded with HTTP status ${answer.status}`);
   }

@@ -109,6 +109,11 @@
   function type(): void {
     chosen = 0;
     isDecided = false;
+    reveal();
+  }
+
+  function reveal(): void {
+    document.getElementById(`${uid}-${chosen}`)?.scrollIntoView({ block: "nearest" });
   }
 
   function press(event: KeyboardEvent): void {
@@ -116,6 +121,7 @@
     if (step && shown.length) {
       event.preventDefault();
       chosen = (chosen + step + shown.length) % shown.length;
+      reveal();
     } else if (event.key === "Enter") {
       event.preventDefault();
       // A fast typist presses Enter before the search results arrive: wait for them.

@@ -55,6 +55,8 @@ class Place {
   marks = $state.raw<readonly number[]>([]);
   /** Whether the user has opened the history slider. It is always shown at a past revision. */
   isHistoryOpen = $state(false);
+  /** The state of the panel's list when the user opened one of its items. */
+  #list = $state.raw<{ filters: URLSearchParams; scrollY: number }>();
 
   constructor() {
     canonicalize(location);
@@ -82,10 +84,26 @@ class Place {
     return this.filters.get("filter") ?? "";
   }
 
+  /** The address of the panel's list, with the filters and the order that the user left it with. */
+  get listHref(): string {
+    return href(this.panel, [], this.#list?.filters);
+  }
+
+  /** Scroll a list to where the user left it. The browser cannot, because the rows are loaded later. */
+  restoreScroll(): void {
+    if (!this.#list || this.name) return;
+    scrollTo(0, this.#list.scrollY);
+    // The page may be too short until its next table appears.
+    if (scrollY >= this.#list.scrollY) this.#list = undefined;
+  }
+
   #read(): void {
     const [parts, filters] = segments(location.hash);
     const query = new URLSearchParams(location.search);
     const panel = parts[0] ?? HOME;
+    if (panel !== this.panel) this.#list = undefined;
+    else if (parts.length > 1 && !this.name) this.#list = { filters: this.filters, scrollY };
+    else if (parts.length <= 1 && filters.toString() !== this.#list?.filters.toString()) this.#list = undefined;
     this.panel = RENAMED.get(panel) ?? panel;
     this.rest = parts.slice(1);
     this.filters = filters;

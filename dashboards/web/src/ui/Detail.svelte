@@ -3,7 +3,7 @@
   import { onMount, type Snippet } from "svelte";
 
   import { panelOf } from "../state/panels";
-  import { href } from "../state/place.svelte";
+  import { place } from "../state/place.svelte";
   import Findings from "./Findings.svelte";
   import Head from "./Head.svelte";
   import { problemsOf } from "./problems";
@@ -28,7 +28,7 @@
   });
 </script>
 
-<p><a href={href(domain)}>← {panelOf(domain)!.title}</a></p>
+<p><a href={place.listHref}>← {panelOf(domain)!.title}</a></p>
 <Head title={name} isName {summary} {actions} />
 <Findings {findings} />
 {@render children()}

@@ -2,6 +2,9 @@
 <script lang="ts">
   import type { Snippet } from "svelte";
 
+  import { shellWord } from "../lib/format";
+  import { DEFAULT_NAMESPACE, place } from "../state/place.svelte";
+
   interface Props {
     command?: string;
     /** The text before the command. */
@@ -10,11 +13,21 @@
   }
 
   let { command = "", lead = "Create one with:", children }: Props = $props();
+
+  /** The commands for items that belong to no namespace. */
+  const CLUSTER_WIDE = /^coordctl (api-key|auth|lease|namespace|put|role) /;
+
+  function inNamespace(line: string): string {
+    if (place.namespace === DEFAULT_NAMESPACE || CLUSTER_WIDE.test(line)) return line;
+    const [program, ...words] = line.split(" ");
+    if (program === "coordctl") return [program, "--namespace", shellWord(place.namespace), ...words].join(" ");
+    return `${line}  # with Client(namespace=${JSON.stringify(place.namespace)})`;
+  }
 </script>
 
 <div class="empty">
   <p>{@render children()} {#if command}{lead}{/if}</p>
-  {#if command}<code>{command}</code>{/if}
+  {#if command}<code>{inNamespace(command)}</code>{/if}
 </div>
 
 <style>

@@ -1,6 +1,7 @@
-<!-- A sortable table. The order is kept in the URL; a long list is sorted in full and rendered in steps. -->
+<!-- A sortable table. The order and length are kept in the URL; a long list is sorted in full and rendered in steps. -->
 <script lang="ts" generics="T">
   import type { ClusterFinding } from "coordinator-sdk/protocol";
+  import { untrack } from "svelte";
 
   import { count } from "../lib/format";
   import { keepFocus } from "../state/focus.svelte";
@@ -33,10 +34,11 @@
   let { items, columns, label, noun, keyOf, href, problems, isPartial = false, step = 50 }: Props = $props();
 
   const MORE_ROWS = 100;
-  let extraRows = $state(0);
   let width = $state(0);
 
   const parameter = $derived(`sort-${noun.replaceAll(" ", "-")}`);
+  const moreParameter = $derived(`more-${noun.replaceAll(" ", "-")}`);
+  const extraRows = $derived(Math.max(0, Number(place.filters.get(moreParameter)) || 0));
   const orderText = $derived(place.filters.get(parameter) ?? "");
   const order = $derived(parseOrder(columns, orderText));
   const ordered = $derived.by(() => {
@@ -50,6 +52,11 @@
   const moved = $derived(columns.filter((column) => column.movesBelowName && !visible.includes(column)));
   const isStacked = $derived(width > 0 && widthOf(visible) > width);
   keepFocus(() => rows);
+
+  const isLaidOut = $derived(width > 0);
+  $effect(() => {
+    if (isLaidOut) untrack(() => place.restoreScroll());
+  });
 
   /** Follow a row's link after a click anywhere in the row, unless the click had another purpose. */
   function open({ target }: MouseEvent, item: T): void {
@@ -137,7 +144,9 @@
   {#if rows.length < items.length}
     <p class="footer row small dim">
       Showing the first {count(rows.length)} of {count(items.length)} rows.
-      <button type="button" class="small" onclick={() => (extraRows += MORE_ROWS)}>Show more</button>
+      <button type="button" class="small" onclick={() => place.filter(moreParameter, String(extraRows + MORE_ROWS))}>
+        Show more
+      </button>
     </p>
   {/if}
   {#if isPartial}

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
 
-  import { href, place } from "../../state/place.svelte";
+  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -56,7 +56,7 @@
   {#if may}<button type="button" class="small" onclick={() => (revoked = permission)}>Revoke…</button>{/if}
 {/snippet}
 
-<p><a href={href("access")}>← Access</a></p>
+<p><a href={place.listHref}>← Access</a></p>
 <Head title={name} isName>
   {#snippet summary()}Role{isRoot ? " with full access" : ""}{/snippet}
   {#snippet actions()}

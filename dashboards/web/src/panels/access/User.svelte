@@ -32,7 +32,7 @@
   }
 </script>
 
-<p><a href={href("access")}>← Access</a></p>
+<p><a href={place.listHref}>← Access</a></p>
 <Head title={name} isName>
   {#snippet summary()}
     {user.value?.no_password ? "This user has no password and logs in with a certificate or an API key." : "User"}

@@ -73,7 +73,7 @@
   }
 </script>
 
-<p><a href={href("sessions")}>← Sessions and leases</a></p>
+<p><a href={place.listHref}>← Sessions and leases</a></p>
 <Head title={info ? process(info) : id} isName>
   {#snippet summary()}
     {info ? "Session" : "Lease"} <code>{id}</code>{#if info?.actor}{" "}of user
