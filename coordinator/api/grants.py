@@ -289,7 +289,7 @@ class GrantApi:
             f"POST {self._path}/hand-over",
             summary,
             raises=(errors.NotFound, errors.NotHeld, errors.Conflict),
-            example={"to": "host-7", "within_ms": 30_000, "reason": "deploy"},
+            example={"within_ms": 30_000, "reason": "deploy"},
         )
         return Change(_check_hand_over, route=route)
 

@@ -55,8 +55,8 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
                 "Open a session",
                 status=201,
                 raises=(AlreadyExists,),
-                example={"ttl_ms": 10_000, "application": "orders", "host": "web-1", "pid": 4711},
-                descriptions={"session": "The member's ID; generated if omitted."},
+                example={"ttl_ms": 600_000, "application": "orders", "host": "web-1", "pid": 4711},
+                descriptions={"session": "The session's ID; generated if omitted."},
             ),
         ),
         SessionList: ListQuery(

@@ -11,6 +11,7 @@ from starlette.responses import JSONResponse, Response
 
 from coordinator import __version__
 from coordinator.api.http.errors import JSON_TYPE
+from coordinator.api.http.examples import complete_example
 from coordinator.api.http.lazy_routes import lazy_endpoints
 from coordinator.api.http.routes import OPEN_ROUTES, answer_schemas
 
@@ -28,8 +29,8 @@ Service discovery, locks, leader elections and topics on a replicated key-value 
 
 Registrations and locks belong to a session, and end with it. To try them here:
 
-1. Open a session with `POST /v1/sessions`, using the body `{"ttl_ms": 600000}` so that it lasts
-   ten minutes. Copy `session` from the response.
+1. Open a session with `POST /v1/sessions`. The example's session lasts ten minutes. Copy `session`
+   from the response.
 2. Register a service with `POST /v1/services/{service}/instances`, or take a lock with
    `POST /v1/locks/{name}/acquire`. Replace the example's `session` with yours.
 3. Keep the session alive with `POST /v1/sessions/{session}/keepalive`, or close it with
@@ -108,7 +109,7 @@ def _describe(routes: Sequence[BaseRoute]) -> bytes:
 def _complete(schema: dict[str, Any]) -> None:
     """Add to the OpenAPI document what FastAPI can't derive from the routes.
 
-    That is the schemas of answers, the security scheme, and the order of tags.
+    That is the schemas of answers, the examples, the security scheme, and the order of tags.
     """
     components = schema.setdefault("components", {})
     schemas = components.setdefault("schemas", {})
@@ -122,6 +123,7 @@ def _complete(schema: dict[str, Any]) -> None:
             operation["responses"].pop("422", None)
             # Before Python 3.13, a docstring keeps its indentation, which Markdown shows as code.
             operation["description"] = inspect.cleandoc(operation.get("description", ""))
+            complete_example(operation, schemas)
             tags |= dict.fromkeys(operation["tags"])
             is_open = operation["operationId"] in OPEN_ROUTES or operation["tags"] == ["Health"]
             operation["security"] = [] if is_open else [{"bearer": []}, {}]

@@ -56,9 +56,7 @@ def parse_id(value: Any) -> Any:
 IdText = Annotated[
     int,
     BeforeValidator(parse_id),
-    WithJsonSchema(
-        {"type": "string", "pattern": "^[0-9a-f]{16}$", "examples": ["0000000000000a1b"]}
-    ),
+    WithJsonSchema({"type": "string", "pattern": "^[0-9a-f]{16}$"}),
 ]
 """An id in a body, a path or a query."""
 Int64 = Annotated[int, Field(strict=True, ge=-(1 << 63), le=INT64_MAX)]
