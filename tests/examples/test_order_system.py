@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 
 from coordinator_sdk import Client, ClusterMismatch, Instance, KeyValue, NotFound
@@ -138,6 +139,11 @@ async def test_the_demo_has_three_tagged_services_and_one_unhealthy_instance(
     assert all(each.tags for each in await client.services.list())
     (unhealthy,) = await client.services.discover("cards", statuses=["critical"])
     assert "card gateway" in unhealthy.status_reason
+    async with httpx.AsyncClient(trust_env=False, timeout=30) as http:
+        for service in expected:
+            for instance in await client.services.discover(service):
+                answer = await http.get(f"http://{instance.address}:{instance.port}/health")
+                assert answer.is_success
 
 
 def is_alive(pid: int) -> bool:
