@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -163,6 +166,8 @@ def test_the_menu_collapses_unused_primitives(tab: Tab, client: Client) -> None:
     latches = menu.get_by_role("link", name="Latches")
     toggle = menu.get_by_role("button", name="Not in use")
     expect(latches).to_have_count(0)
+    for group in menu.locator("p + ul").all():
+        expect(group.get_by_role("link").nth(1)).to_be_visible()  # No heading has a lone entry.
     toggle.press("Enter")
     expect(toggle).to_have_attribute("aria-expanded", "true")
     expect(latches).to_be_visible()
@@ -183,7 +188,7 @@ def test_briefly_held_locks_are_listed(tab: Tab, client: Client) -> None:
         with client.locks.lock(name):
             pass
     tab.open()
-    tab.shows(re.compile(rf"ledger\s*used .* ago by {PROCESS}"))
+    tab.shows(re.compile(rf"ledger\s*Free\s*used .* ago by {PROCESS}"))
     expect(tab.fact("locks")).to_have_text("0")
     tab.go("locks")
     expect(cell(tab, "ledger", "Holder")).to_have_text(re.compile(rf"{PROCESS}\s*Last holder"))
@@ -213,10 +218,71 @@ def test_contended_locks_come_first_without_moving_rows(tab: Tab, client: Client
         expect(cell(tab, "ledger", "Waiting")).to_have_text("1")
         expect(cell(tab, "stock", "Waiting")).to_have_text("0")
         expect(names).to_have_text(["stock", "audit", "ledger"])
-        tab.content.get_by_role("button", name="Name").click()
-        tab.content.get_by_role("button", name="contended").click()
-        expect(names).to_have_text(["ledger", "audit", "stock"])
+        tab.content.get_by_role("button", name="State").click()
+        expect(names).to_have_text(["ledger", "stock", "audit"])
     waiter.join(20)
+
+
+@pytest.mark.parametrize(("width", "theme"), [(360, "light"), (1320, "dark")])
+def test_a_lock_shows_its_state_and_holder(tab: Tab, client: Client, width, theme) -> None:
+    """The three states differ in words and icon, on a phone too, and on the Overview."""
+    tab.page.set_viewport_size({"width": width, "height": 900})
+    tab.page.emulate_media(color_scheme=theme)
+    with client.locks.lock("free"):
+        pass
+    with client.locks.lock("held"), client.locks.lock("contended"):
+        waiter = wait_in_line(client, "contended", None)
+        for panel in ("locks", "overview"):
+            tab.open(panel)
+            words, icons = set(), set()
+            for state in ("free", "held", "contended"):
+                link = tab.page.get_by_role("link", name=state, exact=True)
+                row = tab.content.locator("tr, li").filter(has=link)
+                badge = row.locator(f"[data-lock-state='{state}']")
+                expect(badge).to_be_in_viewport(ratio=1)
+                expect(row.get_by_text("billing@")).to_be_in_viewport(ratio=1)
+                words.add(badge.inner_text())
+                icons.add(badge.locator("path").get_attribute("d"))
+            assert len(words) == len(icons) == 3
+            assert tab.violations() == []
+    waiter.join(20)
+
+
+def test_going_back_restores_the_list(tab: Tab, client: Client) -> None:
+    """The link and the browser's button keep the filter, the added rows and the scroll position."""
+    for number in range(90):
+        client.services.register_permanent(f"pay-{number:02}", instance="a", address="10.0.0.5")
+    tab.open("services")
+    tab.content.get_by_label("Filter services").fill("pay")
+    tab.content.get_by_role("button", name="Show more").click()
+    link = tab.content.get_by_role("link", name="pay-60")
+    for go_back in (tab.content.get_by_role("link", name="← Services").click, tab.page.go_back):
+        link.click()
+        expect(tab.content.locator("h1")).to_have_text("pay-60")
+        expect(tab.page).to_have_title(re.compile("^pay-60"))
+        go_back()
+        expect(link).to_be_in_viewport()
+        expect(tab.content.get_by_label("Filter services")).to_have_value("pay")
+
+
+def test_the_selected_search_result_stays_in_view(tab: Tab) -> None:
+    tab.open()
+    tab.page.keyboard.press("Control+k")
+    options = tab.page.get_by_role("listbox").get_by_role("option")
+    for key, option in (("ArrowUp", options.last), ("ArrowDown", options.first)):
+        tab.page.get_by_role("combobox", name="Command").press(key)
+        expect(option).to_have_attribute("aria-selected", "true")
+        expect(option).to_be_in_viewport()
+
+
+def test_a_suggested_command_fills_the_selected_namespace(tab: Tab) -> None:
+    """Keys have no namespace, so their command must not draw a warning about an ignored flag."""
+    for panel, created in (("topics", "orders.created"), ("keys", "config/")):
+        tab.open(panel, query="?namespace=shop")
+        program, *arguments = shlex.split(tab.content.locator(".empty code").last.inner_text())
+        command = [Path(sys.executable).with_name(program), "--endpoints", tab.url, *arguments]
+        assert not subprocess.run(command, check=True, capture_output=True).stderr
+        expect(tab.content.locator("a, button").filter(has_text=created)).to_be_visible()
 
 
 def test_a_service_is_found_by_any_tag_and_by_address(tab: Tab, client: Client) -> None:

@@ -60,6 +60,7 @@ def test_nothing_shows_before_the_login(tab: Tab) -> None:
     tab.lacks("nightly")
     log_in(tab, "viewer", "wrong")
     expect(tab.page.get_by_role("alert")).to_contain_text("authentication failed")
+    expect(tab.page.get_by_role("alert")).not_to_contain_text("etcdserver")
     tab.lacks("nightly")
     tab.complaints.clear()  # the browser notes the status 401
 

@@ -371,7 +371,8 @@ def test_an_empty_list_names_its_namespace(browser: Browser, cluster: ClusterPro
     namespace = "nobody-is-here"
     with tab_of(browser, cluster.urls[0]) as tab:
         tab.open(query=f"?namespace={namespace}")
-        expect(tab.content.locator(".cards p", has_text=namespace)).to_have_count(4)
+        tab.shows("No locks", "No elections", "No topics")
+        expect(tab.content.locator(".cards p", has_text=namespace)).to_have_count(1)
         for panel in ("services", "locks", "elections", "topics", "schedules", "config", "waits"):
             tab.go(panel)
             expect(tab.content.locator(".empty p").first).to_contain_text(namespace)
