@@ -106,7 +106,10 @@ def test_locks_and_elections(reader, server, tag, acquire, while_held, release):
         reader.ids["token"] = reader.send("locks_acquire").json()["token"]
         reader.send("locks_force_release")
     reader.ids["token"] = reader.send(f"{domain}_{acquire}").json()["token"]
-    reader.send(f"{domain}_{while_held}", f"{domain}_{release}")
+    changed = reader.send(f"{domain}_{while_held}").json()
+    if while_held == "share":
+        reader.ids["token"] = changed["token"]
+    reader.send(f"{domain}_{release}")
     reader.ids["ticket"] = reader.send(f"{domain}_{acquire}_wait").json()["ticket"]
     reader.send_reads(tag)
     waiter = {"session": reader.ids["session"], "owner": "successor"}

@@ -22,7 +22,7 @@ _NAMES: Final = {
 """Path parameters. The examples can delete things, so they avoid the names of real objects."""
 _SOURCES: Final = {
     "session": "the `session` from `POST /v1/sessions`",
-    "token": "the `token` from your `acquire`, `campaign` or `take` request",
+    "token": "the `token` from your last `acquire`, `share`, `campaign` or `take` request",
     "ticket": "the `ticket` from your `acquire` or `campaign` request",
     "question": "the `question` from `GET /v1/topics/{pattern}/requests`",
     "id": "an `id` from `GET /v1/messages/planned`",
