@@ -1,6 +1,7 @@
 """``python -m tests.dashboard.pictures [DIRECTORY]``: take the pictures that the pages show.
 
-Three members with a small shop in them, looked at in the system's browser; docs/img by default.
+The Overview shows the demo on one server, as `make run` and `make demo` start them. The other
+pictures show three members with sample data. The default directory is docs/img.
 """
 
 from __future__ import annotations
@@ -10,14 +11,17 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from threading import Event, Thread
 
 from playwright.sync_api import Browser, expect
 
 from coordinator_sdk.sync import Client
-from coordinator_sdk.testing import running_cluster
+from coordinator_sdk.testing import running, running_cluster
+from examples.order_system import common
 from tests.dashboard.browser import ROOT, Tab, headless, tab_of
 from tests.dashboard.contents import application, wait_in_line
+from tests.examples.demo import Demo
 from tests.support.application_failures import EXPECTED, application_failures
 
 IMAGES = ROOT / "docs" / "img"
@@ -33,6 +37,7 @@ TAGS = {
 }
 CHART_MS = 60_000
 """How long the charts of the Overview are given to fill."""
+DEMO_START_MS = 80_000
 FINDINGS_MS = 90_000
 
 
@@ -43,6 +48,7 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
         directory: Where they go.
         chart_ms: How long the charts get to fill; with 0, findings are not awaited either.
     """
+    _take_demo(directory, chart_ms)
     with (
         running_cluster() as cluster,
         Client(*cluster.urls) as client,
@@ -52,10 +58,7 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
     ):
         url = cluster.urls[0]
         with _looking(browser, url, "dark") as tab:
-            tab.open()
-            tab.page.wait_for_timeout(chart_ms)
-            _keep(tab, directory, "overview-dark")
-            tab.go("services")
+            tab.open("services")
             tab.shows("billing", "search")
             _keep(tab, directory, "services-dark")
             tab.go("topics", "shop.orders")
@@ -71,8 +74,8 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
             expect(tab.fact("diff")).to_be_visible()
             _keep(tab, directory, "keys-past-light")
         with _looking(browser, url, "light", viewport=PHONE, device_scale_factor=2) as tab:
-            tab.open("elections")
-            tab.shows("scheduler")
+            tab.open("locks")
+            tab.shows("ci-runner-7", "invoices/1042")
             _keep(tab, directory, "phone-light")
         with application_failures(*cluster.urls), _looking(browser, url, "light") as tab:
             tab.open()
@@ -80,6 +83,22 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
                 finding = tab.page.locator(f"[data-finding='{kind}']").first
                 expect(finding).to_be_visible(timeout=FINDINGS_MS)
             _keep(tab, directory, "issues-light")
+
+
+def _take_demo(directory: Path, chart_ms: int) -> None:
+    with running() as server, TemporaryDirectory() as folder, headless() as browser:
+        demo = Demo(ROOT, Path(folder), server.url)
+        try:
+            with _looking(browser, server.url, "dark") as tab:
+                tab.open()
+                for name in ("warehouse", common.STOCK_LOCK, common.ELECTION, common.SETTLED):
+                    link = tab.content.get_by_role("link", name=name, exact=True).first
+                    expect(link).to_be_visible(timeout=DEMO_START_MS)
+                tab.page.wait_for_timeout(chart_ms)
+                expect(tab.content.locator("[data-lock-state='contended']")).to_be_visible()
+                _keep(tab, directory, "overview-dark")
+        finally:
+            demo.kill()
 
 
 @contextmanager

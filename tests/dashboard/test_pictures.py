@@ -26,7 +26,7 @@ def test_every_picture_is_shown_and_kept() -> None:
 
 @pytest.mark.process
 @pytest.mark.slow
-@pytest.mark.timeout(180)
+@pytest.mark.timeout(300)
 def test_the_pictures_are_taken_from_a_live_cluster(tmp_path: Path) -> None:
     """`make pictures` makes each of them."""
     headless_program()
