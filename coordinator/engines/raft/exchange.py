@@ -41,7 +41,9 @@ OTHER_CLUSTER: Final = "other cluster"
 """The peer belongs to another cluster."""
 _OTHER_CLUSTER_REMEDY: Final = (
     "; if one of the two was meant to join the other, it has started its own cluster instead: stop "
-    "it, empty its data directory, and start it with --initial-cluster-state existing"
+    "it, empty its data directory, and start it with --initial-cluster-state existing. If it has "
+    "been a member before, for example if it was restored alone, first remove it from the cluster "
+    "and add it again"
 )
 REMOVED: Final = "removed"
 """The peer was removed from the cluster."""
