@@ -1,6 +1,7 @@
 # Three replicas without volumes, on an existing PostgreSQL server. Clients reach them at
 #   https://coordinator.default.svc:2379, where `default` is the namespace.
-# The secret coordinator-postgres must have the keys `url` and `password`.
+# The secret coordinator-postgres must have the keys `url` and `password`. If your provider has its
+# own CA, add the key `ca.pem`, and put sslrootcert=/etc/coordinator/postgres/ca.pem in the URL.
 apiVersion: v1
 kind: Service
 metadata:
@@ -151,6 +152,3 @@ spec:
           secret:
             secretName: coordinator-postgres
             defaultMode: 0440
-            items:
-              - key: password
-                path: password
