@@ -27,6 +27,7 @@ from tests.drill.availability.scenario import availability
 from tests.drill.catchup import catchup
 from tests.drill.consumers import consumers
 from tests.drill.dashboard import dashboard
+from tests.drill.database_failovers import database_failovers
 from tests.drill.deploys import deploys
 from tests.drill.etcd_engine import etcd_engine
 from tests.drill.etcd_log import etcd_log
@@ -55,6 +56,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "catchup": catchup,
     "consumers": consumers,
     "dashboard": dashboard,
+    "database-failovers": database_failovers,
     "deploys": deploys,
     "etcd-engine": etcd_engine,
     "etcd-log": etcd_log,

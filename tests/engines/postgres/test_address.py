@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import ssl
+
 import pytest
 
 from coordinator.config.postgres_rules import parse_postgres_url, problems
+from coordinator.engines.postgres.certificates import system_context
 
 
 @pytest.mark.parametrize(
@@ -82,6 +85,14 @@ def test_variables_are_honoured_or_refused() -> None:
     (problem,) = problems(url, "coordinator", {"PGREQUIRESSL": "1"})
     assert "set PGSSLMODE=require" in problem
     assert not problems(f"{url}?sslmode=require", "coordinator", {"PGREQUIRESSL": "1"})
+
+
+def test_the_system_authorities_are_not_verified_strictly(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python 3.13 would refuse a private CA without a key usage extension, which libpq accepts."""
+    strict = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    strict.verify_flags |= ssl.VERIFY_X509_STRICT
+    monkeypatch.setattr(ssl, "create_default_context", lambda: strict)
+    assert not system_context({}).verify_flags & ssl.VERIFY_X509_STRICT
 
 
 def test_sslrootcert_system_uses_the_system_authorities() -> None:

@@ -110,6 +110,7 @@ async def test_a_standby_without_the_last_commits_is_recognised(folder: Path) ->
         with pytest.raises(LogRewound, match="no longer has batch 5"):
             await append_all(writer, "more", 1)
         assert [batch.name for batch in await read_all(other)] == ["kept.0", "kept.1", "kept.2"]
+        assert other.timeline == 2  # A read reveals the failover, without any append.
 
 
 async def test_a_batch_is_invisible_until_the_standby_has_it(folder: Path) -> None:

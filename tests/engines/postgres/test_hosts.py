@@ -55,6 +55,8 @@ async def test_without_usable_timelines_every_restart_counts_as_a_failover(folde
         server.start(*settings)
         refused = await reached(lambda: log.append("b", 1, b"", before))
         assert not refused.is_new
+        await reached(log.end)
+        assert log.timeline == refused.timeline
         assert await reached(lambda: log.has_failed_over(before))
         assert (await log.append("b", 1, b"", refused.timeline)).is_new
     finally:

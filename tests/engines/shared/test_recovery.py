@@ -4,6 +4,7 @@ import copy
 
 import pytest
 
+from coordinator.engines.shared.core.timelines import can_raise
 from coordinator.node.cluster_view import LogUnusable
 from tests.engines.shared.replicas import CuttableLog, get, put, replica
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
@@ -45,6 +46,18 @@ async def test_a_state_ahead_of_a_new_timeline_is_set_aside(tmp_path, caplog, ha
         assert node.revision > lost
     assert b"lost" in (kept / "state.db").read_bytes()
     assert "has lost commits" in caplog.text
+
+
+async def test_the_first_read_after_a_failover_waits_for_the_revision_jump(tmp_path):
+    """Greetings and subscriptions follow a read, and only the jump reveals what was lost."""
+    system = MemorySystem()
+    async with replica(tmp_path, MemoryLog(system)) as node:
+        for failovers in range(1, 4):
+            await put(node, b"key", b"kept")
+            await until(lambda: can_raise(node.machine), interval=0.01)
+            system.timeline += 1
+            assert await get(node, b"key") == b"kept"
+            assert len(node.keyspace.log.gaps) == failovers
 
 
 async def test_a_state_ahead_of_the_same_timeline_stops_the_replica(tmp_path):
