@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from coordinator_sdk import ClientClosed, LockLost, NotHeld, SessionLost
+from coordinator_sdk._connection.clock import now
 from coordinator_sdk._grants import time_limit
 from tests.sdk.grants.losses import in_virtual_time
 from tests.sdk.interrupting import SOURCES
@@ -103,7 +104,7 @@ async def test_a_late_renewal_saves_only_a_session_that_nobody_found_lost(client
     for session in (asked, unasked):
         session._renewal.deadline -= TTL
     assert not in_thread(lambda: asked.alive)
-    client._link.renewals.answered([asked.id, unasked.id], [1000 * TTL] * 2, time_limit.now())
+    client._link.renewals.answered([asked.id, unasked.id], [1000 * TTL] * 2, now())
     assert (asked.alive, unasked.alive) == (False, True)
     await asyncio.wait_for(asked.lost.wait(), 0.001)
 

@@ -206,7 +206,7 @@ def hold_in_thread(client, kind, body):
 
 
 def run_synchronous_application(client, kind, first):
-    in_time = queue.Queue()
+    in_time = queue.Queue[bool]()
 
     def body(held):
         is_blocked, is_done = threading.Event(), threading.Event()
