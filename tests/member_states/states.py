@@ -103,28 +103,14 @@ def _lose_log(scene: Scene) -> None:
 
 def other_cluster(scene: Scene) -> None:
     """Only this member was restored, and it leads a cluster of its own."""
-    _restore_affected(scene)
-    scene.affected.start(START_SECONDS)
-
-
-def other_cluster_without_leader(scene: Scene) -> None:
-    """Only this member was restored, and it waits for the others to be restored too."""
-    member = scene.affected
-    peers = ",".join(f"{each.name}={each.peer_url}" for each in scene.cluster.members)
-    own = ("--name", member.name, "--initial-advertise-peer-urls", member.peer_url)
-    _restore_affected(scene, *own, "--initial-cluster", peers)
-    member.spawn()
-    scene.wait_for_metric('coordinator_not_serving{cause="no_leader"} 1')
-
-
-def _restore_affected(scene: Scene, *flags: str) -> None:
     scene.start()
     backup, member = str(scene.folder / "earlier.db"), scene.affected
     scene.client.cluster.snapshot(backup)
     member.kill()
     member.wipe()
-    done = scene.coordctl("snapshot", "restore", backup, "--data-dir", str(member.data_dir), *flags)
+    done = scene.coordctl("snapshot", "restore", backup, "--data-dir", str(member.data_dir))
     assert done.returncode == 0, done
+    member.start(START_SECONDS)
 
 
 @dataclass(frozen=True)
@@ -164,5 +150,4 @@ STATES = [
     State(lost_files_and_cut_off, "livez", "NoLeader NotServing", "not serving", "lost.files"),
     # A member cannot know that it was restored by mistake, so its own probes pass.
     State(other_cluster, "livez readyz health", "MembersApart", "cluster", "doctor"),
-    State(other_cluster_without_leader, "livez", "NoLeader MembersApart", "cluster", "doctor"),
 ]

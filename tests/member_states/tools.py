@@ -11,7 +11,6 @@ import httpx
 from playwright.sync_api import expect
 
 from coordinator.storage.backup import verify_backup
-from coordinator_sdk import CoordinatorError
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.dashboard.browser import ROOT, headless, tab_of
@@ -72,13 +71,8 @@ def snapshot_by_sdk(scene: Scene, state: State) -> None:
     """A program's backup is complete, too. A client stays in the cluster that it meets first."""
     revision, file = scene.write(), str(scene.folder / "program.db")
     with Client(scene.ctl.endpoint, spread="none", connect_timeout=START_SECONDS) as client:
-        try:
-            client.cluster.snapshot(file)
-        except CoordinatorError:
-            if state.check != "cluster":
-                raise
-        else:
-            assert _is_complete(scene, file, revision) == (state.enter is not other_cluster)
+        client.cluster.snapshot(file)
+    assert _is_complete(scene, file, revision) == (state.enter is not other_cluster)
 
 
 def _is_complete(scene: Scene, file: str, revision: int) -> bool:
@@ -88,7 +82,7 @@ def _is_complete(scene: Scene, file: str, revision: int) -> bool:
 
 def _has_succeeded(done: CompletedProcess[str], state: State) -> bool:
     """Require a harmless command to succeed, unless its endpoints are in two clusters."""
-    assert done.returncode == 0 or state.check == "cluster", done
+    assert done.returncode == 0 or state.enter is other_cluster, done
     return done.returncode == 0
 
 
@@ -112,7 +106,7 @@ def probes(scene: Scene, state: State) -> None:
         done = scene.coordctl("endpoint", command, "--dial-timeout=5s", "--command-timeout=5s")
         assert (done.returncode == 0) == ("readyz" in state.probes), done
     names_clusters = f"{scene.client.cluster.header.cluster:016x}" in done.stderr
-    assert names_clusters == (state.check == "cluster"), done
+    assert names_clusters == (state.enter is other_cluster), done
 
 
 def _passed_probes(member: CoordinatorProcess) -> set[str]:
