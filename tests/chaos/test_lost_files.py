@@ -193,3 +193,55 @@ async def test_an_affected_peer_with_newer_data_blocks_no_backup(tmp_path):
         rename(second)
         rename(leader)
         await poll(lambda: backup_has_status(200), deadline=START_SECONDS)
+
+
+async def test_a_backup_with_all_endpoints_needs_only_its_own_permission(tmp_path):
+    """It comes from an intact member while there is one, and is still rescued afterward."""
+    async with running(tmp_path) as cluster:
+        first, *others = cluster.members
+        async with Client(cluster.url) as client:
+            await client.auth.init(PASSWORD)
+        for command in (
+            ("role", "add", "backup"),
+            ("role", "grant-permission", "backup", "backup:save"),
+            ("user", "add", f"backup:{PASSWORD}"),
+            ("user", "grant-role", "backup", "backup"),
+        ):
+            assert (await coordctl(first, *command)).returncode == 0
+
+        async def source_of_backup():
+            words = ("snapshot", "save", str(tmp_path / "backup"), "-w", "json")
+            login = ("--user", f"backup:{PASSWORD}")
+            saved = await asyncio.to_thread(Ctl(cluster.url).run, *login, *words)
+            assert saved.returncode == 0, saved.stderr
+            return json.loads(saved.stdout)["endpoint"], bool(saved.stderr)
+
+        rename(first)
+        await until_out_of_service(first)
+        assert (await coordctl(others[0], "put", "key", "newer")).returncode == 0
+        assert await source_of_backup() in [(member.url, False) for member in others]
+        for member in others:
+            rename(member)
+            await until_out_of_service(member)
+
+        async def is_rescuable():
+            file = str(tmp_path / "rescued")
+            return (await coordctl(first, "snapshot", "save", file)).returncode == 0
+
+        await poll(is_rescuable, deadline=START_SECONDS)
+        assert await source_of_backup() == (first.url, True)
+
+
+async def test_a_rolling_restart_does_not_wait_for_lost_files(tmp_path):
+    """Waiting cannot help, so the command fails without using its timeout."""
+    async with running(tmp_path, 1) as cluster:
+        (member,) = cluster.members
+        rename(member)
+        await until_out_of_service(member)
+        ctl = Ctl(member.url)
+        try:
+            upgrade = ctl.start("upgrade", "--all", "--within=1h", "--restart", "echo restarted")
+            await until(lambda: upgrade.stderr, interval=0.1, deadline=START_SECONDS)
+            assert (await asyncio.to_thread(upgrade.ends), upgrade.stdout) == (1, "")
+        finally:
+            ctl.end()

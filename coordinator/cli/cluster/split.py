@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli.errors import CommandError
 from coordinator_sdk import CoordinatorError, _internal
+from coordinator_sdk.reaching import connect
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Mapping
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import HelloResult
 
+CONNECT_SECONDS = 1.0
+"""How long an endpoint whose machine is gone may delay a command."""
 ADVICE = (
     "Check --endpoints. If one member was restored or started alone, stop it now, because each "
     "cluster grants the same locks. Then remove it from the original cluster, add it again, and "
@@ -46,7 +49,11 @@ async def greetings(context: Context, urls: Iterable[str]) -> dict[str, HelloRes
     async def greet(url: str) -> None:
         client = context.client(url)
         _internal.use_only_given_endpoints(client)
-        with suppress(CoordinatorError):
+        address = _internal.connection_of(client).endpoint
+        with suppress(OSError, CoordinatorError):
+            # The client would retry a closed port until its timeout.
+            async with asyncio.timeout(CONNECT_SECONDS):
+                (await connect(address.host, address.port)).close()
             async with client:
                 if (hello := _internal.connection_of(client).hello) is not None:
                     answers[url] = hello
