@@ -16,6 +16,7 @@ from coordinator.domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.node import persistence
 from coordinator.node.membership.bootstrap import describe
+from coordinator.storage.errors import StorageDamaged
 from coordinator.storage.sync_queue import LogState
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
@@ -186,3 +187,24 @@ def test_with_a_full_disk(free_bytes, is_database_full):
             await until_stored(members, host)
 
     play(scene)
+
+
+def test_a_deleted_segment_is_refused_by_a_single_voter_and_by_its_learner():
+    """Unlike a power loss, this may have removed the learner's promotion."""
+
+    async def scene(members):
+        learner = members.cluster.add_host()
+        urls = list(learner.config.listen_peer_urls)
+        await members.leader().execute(MemberAdd(urls, learner.name, member=2))
+        learner.is_removed = False
+        learner.boot()
+        await until_stored(members, learner)
+        await write(members, 8)
+        await until_stored(members, learner)
+        for host in members.hosts:
+            damaged = copy_of(host.disk)
+            damaged.files.drop(f"log/{newest_segment(host)}")
+            with pytest.raises(StorageDamaged, match="the end of the log"):
+                await open_member(members, host, damaged)
+
+    play(scene, size=1)
