@@ -12,25 +12,39 @@ import pytest
 
 from tests.bench.subscribers import __main__ as command
 from tests.bench.subscribers.conditions import this_machine
+from tests.bench.subscribers.gaps import Gap, stages
 from tests.bench.subscribers.goals import missed_goals
-from tests.bench.subscribers.page import PAGES, cells, including, recorded, section
+from tests.bench.subscribers.page import (
+    PAGES,
+    SIZING_PAGE,
+    cells,
+    including,
+    recorded,
+    section,
+    sizing_section,
+)
 from tests.bench.subscribers.scenarios import SCENARIOS, Result
 from tests.bench.subscribers.systems import running_ours
 from tests.bench.subscribers.traffic import Ledger
 from tests.bench.subscribers.usage import Usage
 from tests.bench.verdicts import Verdict
 
-WINDOW = {"p50_ms": 1.0, "p99_ms": 2.0, "server_percent": 10.0, "idle_percent": 50.0}
+WINDOW = {
+    "p50_ms": 1.0,
+    "p99_ms": 2.0,
+    "server_percent": 10.0,
+    "idle_percent": 50.0,
+    "member_percents": [50],
+}
 MET: Result = {
     **dict.fromkeys(("before", "after", "steady", "quiet"), WINDOW),
     **dict.fromkeys(("lost", "repeated", "locks_lost"), 0),
     **{name: [50, 90, 100, 105, 100] for name in ("memory_mb", "stored_mb")},
     **dict.fromkeys(("had_standbys", "regained_standbys"), True),
     "live_s": 2.0,
-    "slowest_s": 5.0,
-    "cold_start_s": 60.0,
+    "slowest_s": 1.0,
     "restarts": [{"recovery_s": 59.0}],
-    "handshakes": {"started": 150, "broken": 100},
+    "pauses": [{"problems": []}],
 }
 
 
@@ -58,14 +72,17 @@ def test_catching_up_includes_the_messages_sent_meanwhile() -> None:
         ("wildcard", {"live_s": None}),
         ("relay", {"after": WINDOW | {"p50_ms": 1.3}}),
         ("relay", {"after": WINDOW | {"server_percent": 13}}),
-        ("users", {"lost": 1}),
-        ("users", {"repeated": 1}),
-        ("users", {"locks_lost": 1}),
-        ("users", {"restarts": [{"recovery_s": None}]}),
-        ("users", {"restarts": [{"recovery_s": 61.0}]}),
-        ("users", {"regained_standbys": False}),
-        ("users", {"handshakes": {"started": 151, "broken": 100}}),
-        ("users", {"slowest_s": 5.1}),
+        ("hurried", {"lost": 1}),
+        ("hurried", {"repeated": 1}),
+        ("hurried", {"locks_lost": 1}),
+        ("hurried", {"restarts": [{"recovery_s": None}]}),
+        ("hurried", {"regained_standbys": False}),
+        ("planned", {"slowest_s": 1.1}),
+        ("planned", {"steady": WINDOW | {"member_percents": [10, 51, 10]}}),
+        ("planned", {"pauses": [{"problems": ["a warning"]}]}),
+        ("planned-busy", {"slowest_s": 3.1}),
+        ("planned-busy", {"locks_lost": 1}),
+        ("planned-busy", {"lost": 1}),
         ("latency", {"steady": WINDOW | {"p99_ms": 3.1}}),
         ("latency", {"steady": WINDOW | {"idle_percent": 39}}),
         ("latency", {"had_standbys": False}),
@@ -84,6 +101,15 @@ def test_the_page_shows_the_recorded_results() -> None:
     """No figure is typed by hand."""
     for page, scenarios in PAGES.items():
         assert section(recorded(), scenarios) in page.read_text(encoding="utf-8")
+    assert sizing_section(recorded()) in SIZING_PAGE.read_text(encoding="utf-8")
+
+
+def test_the_stages_of_a_delivery_add_up() -> None:
+    """A gap counts only while the message waits for it, and a late acknowledgement does not."""
+    gaps = [Gap("earlier", 1, 2, 3), Gap("during", 9, 13, 16), Gap("later", 21)]
+    parts = {"publish_s": 1, "reconnect_s": 2, "resubscribe_s": 3, "rest_s": 4}
+    assert stages(10, 11, 20, gaps) == {"total_s": 10, **parts, "gaps": "during"}
+    assert stages(10, 30, 20, gaps)["publish_s"] == 10
 
 
 def test_only_runs_of_the_same_code_confirm_each_other() -> None:
@@ -91,6 +117,7 @@ def test_only_runs_of_the_same_code_confirm_each_other() -> None:
     changed = run | {"commit": "another"}
     assert including([run], run) == [run, run]
     assert including([run], changed) == [changed]
+    assert run not in including([run], run | {"replicas": 3})
 
 
 def test_idle_users_must_cost_less_than_in_the_baseline() -> None:
@@ -122,8 +149,28 @@ def test_only_runs_on_one_machine_and_build_are_compared(
     assert (other in including([other], run)) == is_comparable
     monkeypatch.setattr(command, "recorded", lambda: {"latency": {"nats": [other]}})
     monkeypatch.setattr(command, "RECORDED", tmp_path / "results.json")
-    monkeypatch.setattr(command, "PAGES", {})
+    monkeypatch.setattr(command, "write_page", lambda: None)
     assert ("nats" in command.record("latency", "ours", run)) == is_comparable
+
+
+def test_consecutive_runs_are_kept_and_nats_gets_the_pauses_of_each(run, tmp_path, monkeypatch):
+    file = tmp_path / "results.json"
+    file.write_text("{}")
+    lengths = iter([7, 8])
+
+    def measure(scenario, system, *arguments, pauses, replicas):
+        pause = {"problems": [], "elapsed_s": next(lengths) if system == "ours" else pauses[0]}
+        return MET | run | {"pauses": [pause], "p99_ms": 1, "duration_s": 1}
+
+    monkeypatch.setattr("tests.bench.subscribers.page.RECORDED", file)
+    monkeypatch.setattr(command, "RECORDED", file)
+    monkeypatch.setattr(command, "write_page", lambda: None)
+    monkeypatch.setattr(command, "nats_program", lambda folder: SimpleNamespace(missing=""))
+    monkeypatch.setattr(command, "measure", measure)
+    assert command.main(["planned", "planned"]) == 0
+    for system in command.SYSTEMS:
+        assert [one["pauses"][0]["elapsed_s"] for one in recorded()["planned"][system]] == [7, 8]
+    assert "7.00; 8.00" in sizing_section(recorded())
 
 
 def test_a_table_has_one_size(run: Result) -> None:
@@ -150,12 +197,17 @@ def test_the_cpu_time_of_a_stopped_server_still_counts() -> None:
 
 @pytest.mark.slow
 @pytest.mark.process
-@pytest.mark.parametrize("scenario", ["relay", "latency", "users", "idle"])
+@pytest.mark.parametrize("scenario", ["relay", "latency", "planned", "hurried", "idle"])
 async def test_a_tiny_run_yields_its_figures(scenario: str, tmp_path: Path) -> None:
     """A scenario works on real members, and delivers each message once."""
     result = await SCENARIOS[scenario](partial(running_ours, tmp_path), 4, 0.01)
     assert cells(scenario, result)
     assert not result.get("lost")
     assert not result.get("repeated")
-    if scenario == "users":
+    if scenario == "planned":
+        restarts = result["restarts"]
+        assert any(restart["was_leader"] for restart in restarts)
+        assert any(restart["gaps"] for restart in restarts)
+        assert all(restart["slowest"] for restart in restarts)
+    if scenario == "hurried":
         assert result["handshakes"]["finished"] > 0

@@ -29,6 +29,8 @@ FOLDER = ROOT / ".data" / "bench-peers"
 START_SECONDS = 30.0
 RESTART_SECONDS = 120.0
 POLL_SECONDS = 0.02
+RESTART_POLL_SECONDS = 0.25
+"""A restart is measured under load, to which the health checks should add little."""
 
 
 @dataclass
@@ -127,12 +129,12 @@ class PeerProcesses:
             self.kill()
             raise
 
-    def restart(self, index: int, is_ready: Callable[[int], bool]) -> None:
-        """Stop one process gracefully, start it again, and wait until its port is ready."""
-        self._processes[index].send_signal(signal.SIGINT)
+    def restart(self, index: int, is_ready: Callable[[int], bool], stop: signal.Signals) -> None:
+        """Stop one process with a signal, start it again, and wait until its port is ready."""
+        self._processes[index].send_signal(stop)
         self._processes[index].wait(RESTART_SECONDS)
         self._processes[index] = self._spawn(self._commands[index])
-        self._wait_for(is_ready, [self.ports[index]], RESTART_SECONDS)
+        self._wait_for(is_ready, [self.ports[index]], RESTART_SECONDS, RESTART_POLL_SECONDS)
 
     def _spawn(self, command: tuple[str, ...]) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
@@ -143,7 +145,13 @@ class PeerProcesses:
             stderr=subprocess.DEVNULL,
         )
 
-    def _wait_for(self, condition: Callable[[int], bool], ports: list[int], within: float) -> int:
+    def _wait_for(
+        self,
+        condition: Callable[[int], bool],
+        ports: list[int],
+        within: float,
+        poll_s: float = POLL_SECONDS,
+    ) -> int:
         """Return the first port that meets a condition."""
         deadline = time.monotonic() + within
         while True:
@@ -155,7 +163,7 @@ class PeerProcesses:
                 raise ServerBroken(f"{self._program.command[0]} ended by itself")
             if time.monotonic() > deadline:
                 raise ServerBroken(f"{self._program.command[0]}: not ready")
-            time.sleep(POLL_SECONDS)
+            time.sleep(poll_s)
 
     @property
     def pids(self) -> dict[int, int]:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import json
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -20,9 +22,18 @@ from tests.bench.peers.servers import Program, nats_program
 from tests.bench.report import ROOT, replaced, tested_commit
 from tests.bench.subscribers.conditions import comparable, this_machine
 from tests.bench.subscribers.goals import missed_goals
-from tests.bench.subscribers.page import PAGES, RECORDED, cells, including, recorded, section
+from tests.bench.subscribers.page import (
+    PAGES,
+    RECORDED,
+    SIZING_PAGE,
+    cells,
+    including,
+    recorded,
+    section,
+    sizing_section,
+)
 from tests.bench.subscribers.restarts import patience
-from tests.bench.subscribers.scenarios import SCENARIOS, SIZES, Result
+from tests.bench.subscribers.scenarios import PLANNED, RESTARTS, SCENARIOS, SIZES, Result
 from tests.bench.subscribers.systems import running_nats, running_ours
 from tests.drill.fleet.commands import note
 
@@ -33,18 +44,25 @@ SCENARIO_SECONDS_MAX = 1500
 
 
 def measure(
-    scenario: str, system: str, nats: Program, size: int, divide: int, source: Path = ROOT
+    scenario: str,
+    system: str,
+    nats: Program,
+    size: int,
+    divide: int,
+    source: Path = ROOT,
+    pauses: Sequence[float] = (),
+    replicas: int = 1,
 ) -> Result:
     """Run one scenario on new servers of one system."""
     began, size = time.time(), (size or SIZES[scenario]) // divide
-    timeout = patience(SCENARIO_SECONDS_MAX, size) if scenario == "users" else SCENARIO_SECONDS_MAX
+    timeout = patience(SCENARIO_SECONDS_MAX, size) if scenario in RESTARTS else SCENARIO_SECONDS_MAX
     SCRATCH.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=SCRATCH, prefix="run-") as name:
         scratch, is_ours = Path(name), system == "ours"
         if is_ours:
             start = partial(running_ours, scratch, source=source)
         else:
-            start = partial(running_nats, nats, scratch)
+            start = partial(running_nats, nats, scratch, pauses=pauses, replicas=replicas)
         run = SCENARIOS[scenario](start, size, 1 if divide == 1 else TRIAL_TIME_SCALE)
         return {
             "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
@@ -52,10 +70,21 @@ def measure(
             "version": __version__ if is_ours else nats.version(),
             "commit": tested_commit() if is_ours else "",
             "syncs": True,
+            **({} if is_ours else {"replicas": replicas}),
             "size": size,
             **asyncio.run(asyncio.wait_for(run, timeout)),
             "seconds": round(time.time() - began, 1),
         }
+
+
+def pauses_for_nats(scenario: str, ours: Result | None) -> list[float]:
+    """Return the pauses of a run of Coordinator, by default of the last recorded one."""
+    if scenario not in PLANNED:
+        return []
+    runs = [ours] if ours else recorded().get(scenario, {}).get("ours")
+    if not runs:
+        sys.exit(f"NATS needs the pauses of a run of Coordinator in the scenario {scenario}")
+    return [pause["elapsed_s"] for pause in runs[-1]["pauses"]]
 
 
 def record(scenario: str, system: str, result: Result) -> dict[str, Result]:
@@ -72,6 +101,7 @@ def write_page() -> None:
     """Write the recorded results into the pages."""
     for page, scenarios in PAGES.items():
         page.write_text(replaced(page.read_text(), section(recorded(), scenarios)))
+    SIZING_PAGE.write_text(replaced(SIZING_PAGE.read_text(), sizing_section(recorded())))
 
 
 def report(scenario: str, system: str, result: Result) -> None:
@@ -93,6 +123,9 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--size", type=int, default=0, help="use this many topics or users")
     parser.add_argument("--trial", action="store_true", help="record nothing, even at full size")
     parser.add_argument("--baseline", type=Path, help="a source tree of 0.10.0, for `latency`")
+    parser.add_argument(
+        "--nats-replicas", type=int, choices=(1, 3), default=1, help="of each consumer, in restarts"
+    )
     parser.add_argument("--page", action="store_true", help="only rewrite the page")
     parser.add_argument("--peers", type=Path, default=ROOT / ".data" / "bench-peers")
     arguments = parser.parse_args(argv)
@@ -102,6 +135,8 @@ def main(argv: list[str]) -> int:
         parser.error("--baseline applies only to Coordinator in the scenario latency")
     if arguments.baseline and not (arguments.baseline / "coordinator").is_dir():
         parser.error(f"{arguments.baseline} is not a source tree")
+    if arguments.nats_replicas > 1 and set(arguments.scenarios or SCENARIOS) - set(RESTARTS):
+        parser.error(f"--nats-replicas applies only to {', '.join(RESTARTS)}")
     if arguments.page:
         write_page()
         return 0
@@ -113,7 +148,16 @@ def main(argv: list[str]) -> int:
     for scenario in arguments.scenarios or SCENARIOS:
         sides = {}
         for system in systems:
-            sides[system] = measure(scenario, system, nats, arguments.size, arguments.divide)
+            pauses = pauses_for_nats(scenario, sides.get("ours")) if system == "nats" else []
+            sides[system] = measure(
+                scenario,
+                system,
+                nats,
+                arguments.size,
+                arguments.divide,
+                pauses=pauses,
+                replicas=arguments.nats_replicas,
+            )
             report(scenario, system, sides[system])
             if arguments.divide == 1 and not arguments.trial:
                 sides = record(scenario, system, sides[system])
@@ -130,4 +174,5 @@ def main(argv: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    gc.freeze()  # A full collection of the imported modules would delay the publisher.
     sys.exit(main(sys.argv[1:]))

@@ -6,12 +6,15 @@ import asyncio
 import logging
 import time
 from collections import Counter
+from dataclasses import astuple
 from typing import Any
 
 from coordinator_sdk import TLS, Client, Token
+from coordinator_sdk._connection import connection
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.topics import Subscription
 from coordinator_sdk.trust import dialling_context
+from tests.bench.subscribers.gaps import Gaps, TimedConversation
 from tests.bench.subscribers.handshakes import Handshakes
 from tests.bench.subscribers.nats import NatsClient
 from tests.drill.fleet.commands import Share, serve
@@ -28,6 +31,7 @@ class Subscribers(Share):
         super().__init__(index, processes)
         logging.disable()
         self.clients: dict[int, Any] = {}
+        self.gaps: dict[int, Gaps] = {}
         self.tokens: list[str] = []
         self._patterns: list[list[str]] = []
         self._arrivals: list[tuple[int, float]] = []
@@ -73,6 +77,23 @@ class Subscribers(Share):
         del self._arrivals[:ARRIVALS_PER_ANSWER]
         return oldest
 
+    async def gaps_of(self, first: int, end: int) -> list[Any]:
+        """Return the number and the gaps of each client in a range."""
+        return [(number, list(map(astuple, self.gaps[number]))) for number in self.own(first, end)]
+
+    async def census(self, port: int) -> Counter[str]:
+        """Count the clients that use a server, and those without a standby, there and in all."""
+        counts: Counter[str] = Counter()
+        for own_port, has_standby in map(self.placement, self.clients.values()):
+            counts["active"] += own_port == port
+            counts["active_unprepared"] += own_port == port and not has_standby
+            counts["all_unprepared"] += not has_standby
+        return counts
+
+    def placement(self, client: Any) -> tuple[int, bool]:
+        """Return the port of a client's server, and whether the client has a standby."""
+        return client.port, False
+
     async def expect_restart(self, port: int) -> None:
         """Note that a server restarts between this call and `expect_recovery`."""
 
@@ -103,6 +124,10 @@ class SdkSubscribers(Subscribers):
         self._tls_contexts = link.tls_contexts
         both = (link.tls_contexts, link.tls_contexts.for_standbys)
         self._handshakes = Handshakes(self.counts, *(each.context(link.endpoint) for each in both))
+        vars(connection)["Conversation"] = TimedConversation
+
+    def placement(self, client: Client) -> tuple[int, bool]:
+        return client._link.endpoint.port, client._link.standby.endpoint is not None
 
     async def expect_restart(self, port: int) -> None:
         self._handshakes.restarting_port = port
@@ -129,6 +154,8 @@ class SdkSubscribers(Subscribers):
             connect_timeout=CONNECT_SECONDS,
         )
         client._link.tls_contexts = self._tls_contexts
+        client._link.conversation.link = client._link
+        client._link.conversation.gaps = self.gaps[number] = Gaps()
         return await client.connect()
 
     async def subscribe(self, client: Client, pattern: str) -> None:
@@ -145,16 +172,21 @@ class SdkSubscribers(Subscribers):
 class NatsSubscribers(Subscribers):
     """NATS clients, with a consumer for each subscription."""
 
-    def __init__(self, index: int, processes: int, ports: list[int], ca: str) -> None:
+    def __init__(
+        self, index: int, processes: int, ports: list[int], ca: str, replicas: int
+    ) -> None:
         super().__init__(index, processes)
         self._ports = ports
+        self._replicas = replicas
         self._context = dialling_context(ca)
 
     async def connect(self, number: int) -> NatsClient:
-        return NatsClient(self._ports, self._context, self.received)
+        client = NatsClient(self._ports, self._context, self.received)
+        self.gaps[number] = client.gaps
+        return client
 
     async def subscribe(self, client: NatsClient, pattern: str) -> None:
-        await client.subscribe(pattern)
+        await client.subscribe(pattern, self._replicas)
 
 
 def _subscribers(system: str, **settings: Any) -> Subscribers:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.bench.subscribers.scenarios import LIVE_SECONDS_MAX, STAGES, Result
+from tests.bench.subscribers.scenarios import LIVE_SECONDS_MAX, PLANNED, STAGES, Result
 
 TIMES_BEFORE_MAX = 1.2
 TIMES_NATS_MAX = 1.5
@@ -10,7 +10,9 @@ TIMES_BASELINE_MAX = 0.75
 """The members' CPU use with idle users, compared with that of release 0.10.0."""
 IDLE_PERCENT_MIN = 40
 """On a busier machine, latency measures the wait for a core."""
-HANDSHAKES_PER_BREAK_MAX = 1.5
+MEMBER_PERCENT_MAX = 50
+"""The sizing page's condition for a restart, in percent of one core."""
+SLOWEST_SECONDS_MAX = {"planned": 1.0, "planned-busy": 3.0}
 GROWTH_MAX = 1.1
 """Usage has leveled off if its peak is at most this multiple of its peak up to the middle stage."""
 
@@ -27,8 +29,10 @@ def missed_goals(scenario: str, sides: dict[str, Result]) -> list[str]:
         goals = {"no lost or repeated message": not (ours["lost"] or ours["repeated"])}
         if scenario == "latency":
             goals |= _latency_goals(sides)
-        elif scenario == "users":
-            goals |= _user_goals(sides)
+        elif scenario in PLANNED:
+            goals |= _planned_goals(scenario, ours)
+        elif scenario == "hurried":
+            goals |= _hurried_goals(ours)
         else:
             goals |= _reconnect_goals(ours)
     return [goal for goal, is_met in goals.items() if not is_met]
@@ -55,23 +59,27 @@ def _latency_goals(sides: dict[str, Result]) -> dict[str, bool]:
     return goals
 
 
-def _user_goals(sides: dict[str, Result]) -> dict[str, bool]:
-    ours = sides["ours"]
-    recoveries = [restart["recovery_s"] for restart in ours["restarts"]]
-    is_quick = None not in recoveries and max(recoveries) < ours["cold_start_s"]
-    handshakes = ours["handshakes"]
-    is_frugal = handshakes["started"] <= HANDSHAKES_PER_BREAK_MAX * handshakes["broken"]
+def _planned_goals(scenario: str, ours: Result) -> dict[str, bool]:
+    limit = SLOWEST_SECONDS_MAX[scenario]
     goals = {
         "no lost lock": not ours["locks_lost"],
-        "a recovery from each restart that is quicker than the cold start": is_quick,
-        "a standby for every user": ours["had_standbys"] and ours["regained_standbys"],
-        f"at most {HANDSHAKES_PER_BREAK_MAX} handshakes for each broken connection": is_frugal,
+        "a standby for every user": ours["had_standbys"],
+        "no warning or error from coordctl": not any(one["problems"] for one in ours["pauses"]),
+        f"no delivery slower than {limit:g} s": ours["slowest_s"] <= limit,
     }
-    if nats := sides.get("nats"):
-        goals["no delivery slower than the slowest of NATS"] = (
-            ours["slowest_s"] <= nats["slowest_s"]
-        )
+    if scenario == "planned":
+        has_spare_cpu = max(ours["steady"]["member_percents"]) <= MEMBER_PERCENT_MAX
+        goals[f"members that use at most {MEMBER_PERCENT_MAX}% of a core"] = has_spare_cpu
     return goals
+
+
+def _hurried_goals(ours: Result) -> dict[str, bool]:
+    recoveries = [restart["recovery_s"] for restart in ours["restarts"]]
+    return {
+        "no lost lock": not ours["locks_lost"],
+        "a recovery from each restart": None not in recoveries,
+        "a standby for every user": ours["had_standbys"] and ours["regained_standbys"],
+    }
 
 
 def _reconnect_goals(ours: Result) -> dict[str, bool]:

@@ -12,6 +12,8 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from tests.bench.subscribers.gaps import Gaps
+
 STREAM = "bench"
 RECONNECT_SECONDS = 1.0
 ANSWER_SECONDS = 5.0
@@ -23,7 +25,11 @@ CONNECT = b'CONNECT {"verbose":false,"headers":true,"no_responders":true,"protoc
 
 
 class NatsClient:
-    """One connection, on which answers and deliveries arrive below one inbox."""
+    """One connection, on which answers and deliveries arrive below one inbox.
+
+    Like the official Go and Python clients by default, it stays at a server in lame duck mode
+    until that closes the connection.
+    """
 
     def __init__(
         self,
@@ -31,6 +37,8 @@ class NatsClient:
         context: ssl.SSLContext,
         on_message: Callable[[bytes], None] = lambda payload: None,
     ) -> None:
+        self.port = 0
+        self.gaps = Gaps()
         self._ports = itertools.cycle(random.sample(ports, len(ports)))
         self._context = context
         self._on_message = on_message
@@ -72,7 +80,7 @@ class NatsClient:
             await asyncio.sleep(RETRY_SECONDS)
         raise ConnectionError(f"{subject} failed: {answer!r}")
 
-    async def subscribe(self, pattern: str) -> None:
+    async def subscribe(self, pattern: str, replicas: int) -> None:
         """Receive new messages through a durable push consumer, which resumes by itself."""
         name = secrets.token_hex(8)
         subject = f"{self._inbox}.{name}"
@@ -86,7 +94,7 @@ class NatsClient:
             "deliver_policy": "new",
             "ack_policy": "explicit",
             "ack_wait": ACK_WAIT_SECONDS * NANOSECONDS,
-            "num_replicas": 1,  # Otherwise, each consumer would be a Raft group.
+            "num_replicas": replicas,
         }
         body = json.dumps({"stream_name": STREAM, "config": config}).encode()
         await self.request(f"$JS.API.CONSUMER.DURABLE.CREATE.{STREAM}.{name}", body)
@@ -100,10 +108,13 @@ class NatsClient:
                     await self._writer.start_tls(self._context, server_hostname="127.0.0.1")
                     self._writer.write(CONNECT + b"".join(map(_subscription, self._subjects)))
                     self._ready.set()
+                    self.port = port
+                    self.gaps.end()
                     try:
                         await self._read(reader)
                     finally:
                         self._ready.clear()
+                        self.gaps.begin("without standby")
             await asyncio.sleep(random.uniform(0, RECONNECT_SECONDS))
 
     async def _read(self, reader: asyncio.StreamReader) -> None:

@@ -9,13 +9,16 @@ from pathlib import Path
 from tests.bench.report import ROOT, number
 from tests.bench.subscribers.conditions import comparable
 from tests.bench.subscribers.holder import LOCKS
-from tests.bench.subscribers.scenarios import OUTAGE_SECONDS, Result
+from tests.bench.subscribers.scenarios import OUTAGE_SECONDS, PLANNED, RESTARTS, Result
 from tests.bench.verdicts import verdict
 
 PAGES = {
-    ROOT / "docs" / "performance.md": ("latency", "users"),
+    ROOT / "docs" / "performance.md": ("latency", *RESTARTS),
     ROOT / "tests" / "bench" / "RESULTS.md": ("wildcard", "relay", "idle"),
 }
+SIZING_PAGE = ROOT / "docs" / "howto" / "sizing.md"
+BEGIN = "<!-- subscribers: written by `python -m tests.bench.subscribers` -->"
+END = "<!-- end of subscribers -->"
 RECORDED = Path(__file__).with_name("results.json")
 RUNS_KEPT = 3
 BUSY_PERCENT = 20
@@ -25,7 +28,9 @@ TITLES = {
     "wildcard": "One wildcard over {size:,} topics, disconnected for {outage:g} s",
     "relay": "A relay with {size:,} subscriptions, disconnected for {outage:g} s",
     "latency": "{size:,} end users, with spare CPU",
-    "users": "{size:,} end users, through a rolling restart",
+    "planned": "Planned restart: {size:,} end users, with spare CPU",
+    "planned-busy": "Planned restart: {size:,} end users, on a busy machine",
+    "hurried": "Hurried restart: {size:,} end users, on a busy machine",
     "idle": "{size:,} short-lived topics",
 }
 JUDGED: dict[str, Callable[[Result], float]] = {
@@ -35,6 +40,17 @@ JUDGED: dict[str, Callable[[Result], float]] = {
     "Servers' CPU without messages (% of one core)": lambda run: run["quiet"]["server_percent"],
 }
 """The rows of `latency` that get a verdict."""
+PLANNED_TIMES: dict[str, Callable[[Result], float]] = {
+    "p99 delivery (s)": lambda run: run["p99_ms"] / 1000,
+    "Slowest delivery (s)": lambda run: run["slowest_s"],
+    "Duration of the procedure (s)": lambda run: run["duration_s"],
+}
+SIZING: dict[str, Callable[[Result], float]] = {
+    "Busiest member beforehand (% of one core)": lambda run: max(run["steady"]["member_percents"]),
+    "Idle share of the machine beforehand (%)": lambda run: run["steady"]["idle_percent"],
+    **PLANNED_TIMES,
+    "Longest wait for standbys (s)": lambda run: max(one["elapsed_s"] for one in run["pauses"]),
+}
 
 Results = dict[str, dict[str, list[Result]]]
 """The runs by scenario and system, the oldest first."""
@@ -47,14 +63,14 @@ def recorded() -> Results:
 
 def including(runs: list[Result], new: Result) -> list[Result]:
     """Add a run to the latest ones that had the same conditions."""
-    keys = ("commit", "version")
-    alike = [run for run in runs if all(run[key] == new[key] for key in keys)]
+    keys = ("commit", "version", "replicas")
+    alike = [run for run in runs if all(run.get(key) == new.get(key) for key in keys)]
     return [*comparable(alike, new), new][-RUNS_KEPT:]
 
 
 def section(results: Results, scenarios: Iterable[str]) -> str:
     """Return a table for each of these scenarios, between the markers."""
-    lines = ["<!-- subscribers: written by `python -m tests.bench.subscribers` -->", ""]
+    lines = [BEGIN, ""]
     for scenario in scenarios:
         sides = results.get(scenario, {})
         ours = sides.get("ours")
@@ -62,7 +78,25 @@ def section(results: Results, scenarios: Iterable[str]) -> str:
             lines += [*_table(scenario, ours, nats), "", _conditions(ours, nats), ""]
         else:
             lines += [f"The scenario `{scenario}` has no comparable runs of both systems.", ""]
-    return "\n".join([*lines, "<!-- end of subscribers -->"])
+    return "\n".join([*lines, END])
+
+
+def sizing_section(results: Results) -> str:
+    """Return Coordinator's planned restarts, with a column for each size, between the markers."""
+    columns = {name: runs for name in PLANNED if (runs := results.get(name, {}).get("ours"))}
+    if not columns:
+        return f"{BEGIN}\n\nNo planned restart has been recorded.\n\n{END}"
+    rows = [
+        ["Planned restart", *(f"{runs[-1]['size']:,} subscribers" for runs in columns.values())]
+    ]
+    rows.append(["---"] * len(rows[0]))
+    for label, figure in SIZING.items():
+        rows.append(
+            [label, *("; ".join(number(figure(run)) for run in runs) for runs in columns.values())]
+        )
+    conditions = dict.fromkeys(_conditions(runs, []) for runs in columns.values())
+    table = [f"| {' | '.join(row)} |" for row in rows]
+    return "\n".join([BEGIN, "", *table, "", *conditions, "", END])
 
 
 def _machine(run: Result) -> str:
@@ -84,6 +118,9 @@ def _conditions(ours: list[Result], nats: list[Result]) -> str:
 def _table(scenario: str, ours: list[Result], nats: list[Result]) -> list[str]:
     title = TITLES[scenario].format(size=ours[-1]["size"], outage=OUTAGE_SECONDS)
     peer = f"NATS {nats[-1]['version']}" + ("" if nats[-1]["syncs"] else ", without syncs")
+    if scenario in RESTARTS:
+        is_replicated = nats[-1].get("replicas", 1) > 1
+        peer += ", replicated consumers" if is_replicated else ", unreplicated consumers"
     rows = [[title, "Coordinator", peer, "Result"], ["---"] * 4]
     for label in cells(scenario, ours[-1]):
         result = "–"
@@ -106,8 +143,8 @@ def cells(scenario: str, run: Result) -> dict[str, str]:
             **{label: number(figure(run)) for label, figure in JUDGED.items()},
             "Idle share of the machine with messages (%)": f"{run['steady']['idle_percent']:.0f}",
         }
-    if scenario == "users":
-        return _user_cells(run)
+    if scenario in RESTARTS:
+        return _restart_cells(scenario, run)
     if scenario == "idle":
         return {
             "Peak memory in each fifth of the run": _series(run["memory_mb"], "MB"),
@@ -125,33 +162,19 @@ def cells(scenario: str, run: Result) -> dict[str, str]:
     }
 
 
-def _user_cells(run: Result) -> dict[str, str]:
-    def longest(figure: str) -> str:
-        values = [restart[figure] for restart in run["restarts"]]
-        return "timeout" if None in values else number(max(values))
-
-    def total(figure: str) -> str:
-        return number(sum(restart[figure] for restart in run["restarts"]))
-
-    column = {
-        "Slowest delivery during the restart (s)": number(run["slowest_s"]),
-        "Messages lost": f"{run['lost']:,}",
-        "Messages repeated": f"{run['repeated']:,}",
-        "Connecting all users from nothing (s)": number(run["cold_start_s"]),
-        "Slowest recovery from one server's restart (s)": longest("recovery_s"),
-        "Servers' CPU time in all recoveries (s)": total("server_s"),
-        "Load generator's CPU time in all recoveries (s)": total("client_s"),
-        "Longest delay inside the load generator (s)": longest("generator_delay_s"),
-    }
-    if handshakes := run.get("handshakes"):
-        column |= {
-            "Slowest ping of the lock holder (s)": longest("member_delay_s"),
-            f"Locks lost, of {LOCKS}": str(run["locks_lost"]),
-            "Handshakes per broken connection": number(
-                handshakes["started"] / handshakes["broken"]
-            ),
-            "Handshakes abandoned": "{abandoned:,} of {started:,}".format(**handshakes),
+def _restart_cells(scenario: str, run: Result) -> dict[str, str]:
+    if scenario in PLANNED:
+        column = {label: number(figure(run)) for label, figure in PLANNED_TIMES.items()}
+    else:
+        duration_s = sum(restart["elapsed_s"] for restart in run["restarts"])
+        column = {
+            "Slowest delivery (s)": number(run["slowest_s"]),
+            "Duration of the procedure (s)": number(duration_s),
         }
+    column["Messages lost"] = f"{run['lost']:,}"
+    column["Messages repeated"] = f"{run['repeated']:,}"
+    if run["locks_lost"] is not None:
+        column[f"Locks lost, of {LOCKS}"] = str(run["locks_lost"])
     return column
 
 

@@ -1,4 +1,4 @@
-"""Restart the servers in turn, and measure what that costs the subscribers."""
+"""Restart the servers without pauses, and measure what that costs the subscribers."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ async def _restart(
     holder: ClientProcesses | None,
     traffic: Traffic,
 ) -> dict[str, Any]:
-    await _longest_delays(clients, holder)
+    await longest_delays(clients, holder)
     broken = (await clients.status())[f"open at {system.ports[index]}"]
     await clients.ask("expect_restart", port=system.ports[index])
     usage = Usage(system, clients)
@@ -75,13 +75,13 @@ async def _restart(
         "recovery_s": time.monotonic() - began if has_recovered else None,
         "broken": broken,
         **usage.so_far(),
-        **await _longest_delays(clients, holder),
+        **await longest_delays(clients, holder),
     }
     note(f"server {index} has restarted: {result}, {dict(await clients.status())}")
     return result
 
 
-async def _longest_delays(
+async def longest_delays(
     clients: ClientProcesses, holder: ClientProcesses | None
 ) -> dict[str, float]:
     """Return the longest delays of the load generator and of the members since the last call."""

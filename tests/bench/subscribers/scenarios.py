@@ -14,6 +14,7 @@ from coordinator_sdk.testing import free_port
 from tests.bench.meter import cpu_seconds_of
 from tests.bench.subscribers import clients as subscribers
 from tests.bench.subscribers import holder as lock_holder
+from tests.bench.subscribers.procedure import Procedure
 from tests.bench.subscribers.restarts import USERS, restart_in_turn, wait_for_standbys
 from tests.bench.subscribers.systems import (
     ALL_TOPICS,
@@ -33,6 +34,7 @@ from tests.support.tcp_proxy import Proxy
 WARM_UP_SECONDS = 3.0
 WINDOW_SECONDS = 10.0
 LATENCY_WINDOW_SECONDS = 20.0
+PLANNED_WINDOW_SECONDS = 5.0
 OUTAGE_SECONDS = 5.0
 LIVE_SECONDS_MAX = 2.0
 IDLE_SECONDS = 2
@@ -109,8 +111,31 @@ async def latency(start: Start, size: int, time_scale: float) -> Result:
     return {"had_standbys": is_settled, "quiet": quiet, "steady": steady, **traffic.ledger.counts()}
 
 
-async def users(start: Start, size: int, time_scale: float) -> Result:
-    """Restart three servers in turn, under end users who each have a connection and a topic."""
+async def planned(start: Start, size: int, time_scale: float) -> Result:
+    """Restart three servers as documented, under users who each have a connection and a topic."""
+    patterns = {user_of(number): [topic_of(number)] for number in range(size)}
+    async with start(Setup(members=3)) as system, _holding_locks(system) as holder:
+        await _create_topics(system, size)
+        async with _subscribed(system, system.ports, patterns) as (clients, _):
+            is_settled = holder is None or await wait_for_standbys(clients)
+            traffic = Traffic(system, clients, size)
+            procedure = Procedure(system, clients, holder, traffic)
+            async with traffic.flowing():
+                await asyncio.sleep(WARM_UP_SECONDS * time_scale)
+                steady = await traffic.measure(PLANNED_WINDOW_SECONDS * time_scale)
+                note(f"steady: {steady}")
+                await procedure.run()
+            return {
+                "had_standbys": is_settled,
+                "steady": steady,
+                **await procedure.figures(),
+                "locks_lost": None if holder is None else (await holder.status())["lost"],
+                **traffic.ledger.counts(),
+            }
+
+
+async def hurried(start: Start, size: int, time_scale: float) -> Result:
+    """Restart three servers under the same users, without waiting for the standbys."""
     patterns = {user_of(number): [topic_of(number)] for number in range(size)}
     async with start(Setup(members=3)) as system, _holding_locks(system) as holder:
         await _create_topics(system, size)
@@ -185,6 +210,7 @@ async def _subscribed(
 ) -> AsyncIterator[tuple[ClientProcesses, float]]:
     """Subscribe a client for each user to that user's patterns, and measure how long that takes."""
     settings = {"system": system.name, "ports": ports, "ca": certificate("ca")}
+    settings |= system.client_settings
     async with client_processes(subscribers.__name__, len(patterns), settings) as clients:
         tokens = [system.token(user) for user in patterns]
         await clients.ask("plan", patterns=list(patterns.values()), tokens=tokens)
@@ -193,5 +219,23 @@ async def _subscribed(
         yield clients, seconds
 
 
-SCENARIOS = {"wildcard": wildcard, "relay": relay, "latency": latency, "users": users, "idle": idle}
-SIZES = {"wildcard": 100_000, "relay": 5000, "latency": 1000, "users": USERS, "idle": 500_000}
+SCENARIOS = {
+    "wildcard": wildcard,
+    "relay": relay,
+    "latency": latency,
+    "planned": planned,
+    "planned-busy": planned,
+    "hurried": hurried,
+    "idle": idle,
+}
+SIZES = {
+    "wildcard": 100_000,
+    "relay": 5000,
+    "latency": 1000,
+    "planned": 1000,
+    "planned-busy": USERS,
+    "hurried": USERS,
+    "idle": 500_000,
+}
+PLANNED = ("planned", "planned-busy")
+RESTARTS = (*PLANNED, "hurried")

@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
+import signal
+import subprocess
 import sys
 import urllib.request
 from collections.abc import AsyncIterator, Sequence
@@ -28,6 +31,11 @@ CONSUMERS_MAX = 100_000
 ISSUER = "app"
 PAYLOAD_BYTES = 100
 TOKEN_SECONDS = 3600
+COORDCTL = Path(sys.executable).with_name("coordctl")
+WAIT_FOR_STANDBYS = ("endpoint", "ready", "--cluster", "--wait-for-standbys=10m")
+WAIT_ATTEMPTS = 30
+LAME_DUCK = {"lame_duck_duration": "30s", "lame_duck_grace_period": "1s"}
+"""NATS allows no shorter duration. The server's consumers stop as soon as that mode begins."""
 
 
 def user_of(number: int) -> str:
@@ -66,6 +74,7 @@ class Ours:
         self._members = cluster.members
         self._issuer = issuer
         self.client = client
+        self.client_settings: dict[str, int] = {}
         self.ports = [int(url.rpartition(":")[2]) for url in cluster.urls]
 
     def pids(self) -> list[int]:
@@ -83,6 +92,33 @@ class Ours:
 
     async def stored_bytes(self) -> int:
         return (await self.client.cluster.status()).bytes_used
+
+    def publisher_port(self) -> int:
+        return self.client._link.endpoint.port
+
+    async def leads(self, index: int) -> bool:
+        leader = (await self.client.cluster.status()).leader
+        members = await self.client.cluster.members()
+        url = self._members[index].url
+        return any(one.member == leader and url in one.client_urls for one in members)
+
+    async def pause(self) -> list[str]:
+        """Run the manual's command until it succeeds; return its warnings and errors."""
+        endpoints = ",".join(member.url for member in self._members)
+        problems = []
+        for _ in range(WAIT_ATTEMPTS):
+            ran = await asyncio.to_thread(
+                subprocess.run,
+                [COORDCTL, f"--endpoints={endpoints}", *WAIT_FOR_STANDBYS],
+                env={**os.environ, **production.environment(), "PYTHONPATH": python_path(ROOT)},
+                capture_output=True,
+                text=True,
+            )
+            if ran.returncode or "Warning" in ran.stderr:
+                problems.append(f"exit status {ran.returncode}: {ran.stderr}{ran.stdout}")
+            if not ran.returncode:
+                return problems
+        raise RuntimeError(f"the members are not ready: {problems}")
 
     async def restart(self, index: int) -> None:
         member = self._members[index]
@@ -140,10 +176,20 @@ class Nats:
 
     name = "nats"
 
-    def __init__(self, servers: PeerProcesses, ports: list[int], client: NatsClient) -> None:
+    def __init__(
+        self,
+        servers: PeerProcesses,
+        ports: list[int],
+        client: NatsClient,
+        replicas: int,
+        pauses: Sequence[float],
+    ) -> None:
+        self._pauses = iter(pauses)
+        self._stop = signal.SIGUSR2 if pauses else signal.SIGINT
         self._servers = servers
         self._client = client
         self.ports = ports
+        self.client_settings = {"replicas": replicas}
 
     def pids(self) -> list[int]:
         return list(self._servers.pids.values())
@@ -163,13 +209,31 @@ class Nats:
     async def stored_bytes(self) -> int:
         return (await self._client.request(f"$JS.API.STREAM.INFO.{STREAM}", b""))["state"]["bytes"]
 
+    def publisher_port(self) -> int:
+        return self._client.port
+
+    async def leads(self, index: int) -> bool:
+        stream = await self._client.request(f"$JS.API.STREAM.INFO.{STREAM}", b"")
+        return stream.get("cluster", {}).get("leader") == f"m{index}"
+
+    async def pause(self) -> list[str]:
+        """Wait as long as Coordinator did before the same restart."""
+        await asyncio.sleep(next(self._pauses))
+        return []
+
     async def restart(self, index: int) -> None:
-        await asyncio.to_thread(self._servers.restart, index, _is_healthy)
+        await asyncio.to_thread(self._servers.restart, index, _is_healthy, self._stop)
 
 
 @contextlib.asynccontextmanager
-async def running_nats(program: Program, directory: Path, setup: Setup) -> AsyncIterator[Nats]:
-    """Run NATS, with a replica of the stream on each server, and a sync for every write."""
+async def running_nats(
+    program: Program, directory: Path, setup: Setup, pauses: Sequence[float] = (), replicas: int = 1
+) -> AsyncIterator[Nats]:
+    """Run NATS, with a replica of the stream on each server, and a sync for every write.
+
+    With ``pauses``, which are the seconds before each restart, servers stop in lame duck mode.
+    With several ``replicas``, each consumer is a Raft group.
+    """
     ports, routes, monitors = ([free_port() for _ in range(setup.members)] for _ in range(3))
     commands = []
     for index, port in enumerate(ports):
@@ -179,6 +243,7 @@ async def running_nats(program: Program, directory: Path, setup: Setup) -> Async
             "http": f"127.0.0.1:{monitors[index]}",
             "jetstream": {"store_dir": str(directory / f"m{index}"), "sync_interval": "always"},
             "tls": _tls("server", "ca"),
+            **LAME_DUCK,
         }
         if setup.members > 1:
             settings["cluster"] = {
@@ -203,7 +268,7 @@ async def running_nats(program: Program, directory: Path, setup: Setup) -> Async
     try:
         with contextlib.closing(NatsClient(ports, production.client_context())) as client:
             await client.request(f"$JS.API.STREAM.CREATE.{STREAM}", json.dumps(stream).encode())
-            yield Nats(servers, ports, client)
+            yield Nats(servers, ports, client, replicas, pauses)
     finally:
         servers.kill()
 

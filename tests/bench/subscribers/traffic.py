@@ -8,8 +8,10 @@ import math
 import random
 import time
 from collections.abc import AsyncIterator, Iterable
+from typing import Any
 
 from tests.bench.measure import latencies
+from tests.bench.meter import cpu_seconds_of
 from tests.bench.subscribers.clients import ARRIVALS_PER_ANSWER
 from tests.bench.subscribers.systems import PAYLOAD_BYTES, System, topic_of
 from tests.bench.subscribers.usage import Usage
@@ -24,10 +26,12 @@ POLL_SECONDS = 0.1
 
 
 class Ledger:
-    """When each message was sent and when it first arrived, by its number."""
+    """When each message was sent, acknowledged and first received, and its user, by its number."""
 
     def __init__(self) -> None:
         self.sent: list[float] = []
+        self.users: list[int] = []
+        self.acknowledged: dict[int, float] = {}
         self.arrived: dict[int, float] = {}
         self.repeated = 0
 
@@ -64,6 +68,7 @@ class Traffic:
         self._system = system
         self._clients = clients
         self._topics = topics
+        self._longest_lag_s = 0.0
         self.ledger = Ledger()
 
     @contextlib.asynccontextmanager
@@ -78,20 +83,33 @@ class Traffic:
     async def _keep_publishing(self, writes: asyncio.TaskGroup) -> None:
         began, sent, generator = time.monotonic(), self.ledger.sent, random.Random(0)
         while True:
-            topic = topic_of(generator.randrange(self._topics))
-            payload = str(len(sent)).encode().ljust(PAYLOAD_BYTES)
+            number = len(sent)
+            self.ledger.users.append(generator.randrange(self._topics))
             sent.append(time.monotonic())
-            writes.create_task(self._system.publish(topic, payload))
-            await asyncio.sleep(began + len(sent) / WRITES_PER_SECOND - time.monotonic())
+            writes.create_task(self._publish(number))
+            due = began + len(sent) / WRITES_PER_SECOND
+            await asyncio.sleep(due - time.monotonic())
+            self._longest_lag_s = max(self._longest_lag_s, time.monotonic() - due)
+
+    async def _publish(self, number: int) -> None:
+        payload = str(number).encode().ljust(PAYLOAD_BYTES)
+        await self._system.publish(topic_of(self.ledger.users[number]), payload)
+        self.ledger.acknowledged[number] = time.monotonic()
+
+    def longest_delay(self) -> float:
+        """Return how far the publisher has fallen behind its schedule since the last call."""
+        longest_s, self._longest_lag_s = self._longest_lag_s, 0.0
+        return longest_s
 
     async def delivered(self) -> bool:
         """Wait until the messages sent so far have arrived; False if they take too long."""
-        expected = set(range(len(self.ledger.sent)))
+        missing = set(range(len(self.ledger.sent))).difference(self.ledger.arrived)
         deadline = time.monotonic() + DELIVERY_SECONDS
-        while not expected <= self.ledger.arrived.keys() and time.monotonic() < deadline:
+        while missing and time.monotonic() < deadline:
             await asyncio.sleep(POLL_SECONDS)
             await self._collect()
-        return expected <= self.ledger.arrived.keys()
+            missing = {number for number in missing if number not in self.ledger.arrived}
+        return not missing
 
     async def _collect(self) -> None:
         """Fetch all arrivals so far, however long that takes; any left would count as lost."""
@@ -102,11 +120,15 @@ class Traffic:
             if max(map(len, answers)) < ARRIVALS_PER_ANSWER:
                 return
 
-    async def measure(self, seconds: float) -> dict[str, float]:
+    async def measure(self, seconds: float) -> dict[str, Any]:
         """Measure the latency, and the CPU use in percent of one core."""
         first, meter = len(self.ledger.sent) - 1, Usage(self._system, self._clients)
+        before = {pid: cpu_seconds_of(pid) for pid in self._system.pids()}
         await asyncio.sleep(seconds)
         usage = meter.so_far()
+        shares = [
+            100 * (cpu_seconds_of(pid) - was) / usage["elapsed_s"] for pid, was in before.items()
+        ]
         numbers = range(first, len(self.ledger.sent))
         await self.delivered()
-        return latencies(self.ledger.delays(numbers)) | usage
+        return latencies(self.ledger.delays(numbers)) | usage | {"member_percents": shares}

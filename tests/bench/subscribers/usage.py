@@ -36,7 +36,7 @@ class Usage:
         }
 
     def _clocks(self) -> tuple[float, float, float, float]:
-        # The only child processes that end during a measurement are restarted servers.
+        # The child processes that end are restarted servers, and `coordctl` during a pause.
         servers = sum(map(cpu_seconds_of, self._system.pids())) + children_seconds()
         clients = sum(cpu_seconds_of(process.pid) for process in self._clients.processes)
         machine = psutil.cpu_times()
