@@ -26,6 +26,8 @@ PROGRAM = str(Path(__file__).with_name("program.py"))
 RUN_COMMANDS = str(Path(__file__).with_name("commands.py"))
 NEW_READS = {"//v1/cluster/recent-locks: new", "//v1/services/get/parameters/contains: new"}
 """Additions within format 9. They never reach the log, so they do not hinder a rollback."""
+NEW_FEATURES = {"/0/1/3/7/lost_messages: new"}
+"""The same for the features in the greeting."""
 
 
 @pytest.fixture(scope="module")
@@ -104,7 +106,9 @@ def test_a_websocket_answers_as_before(
     before, after = (converse(server.url, release.format) for server in (then, now))
     if not release.can_return:
         after = known_part(before, after)
-    assert missing(before, after, exact=release.can_return) == []
+    else:  # Within format 9, only the greeting has grown, and it never reaches the log.
+        after[0] = known_part(before[0], after[0])
+    assert set(missing(before, after, exact=release.can_return)) - NEW_FEATURES == set()
 
 
 async def test_clients_of_etcd_are_answered_as_before(
