@@ -223,6 +223,7 @@ def listening(note: Callable[[str], None]) -> Iterator[None]:
 @contextmanager
 def recording(record: Record) -> Iterator[None]:
     """Record the activity of every replica during the block."""
+    orders: dict[int, RaftOrder] = {}
 
     def applied(replica: Replica, entry: Entry, what: Applied) -> None:
         record.applied(replica, entry, what)
@@ -248,6 +249,13 @@ def recording(record: Record) -> Iterator[None]:
     def begin(order: RaftOrder, core: RaftCore, *, incarnation: int) -> None:
         begin_before(order, core, incarnation=incarnation)
         record.consensus.begun(core)
+        orders[core.id] = order
+
+    def count_vote(core: RaftCore, voter: int) -> None:
+        was_leader = core.is_leader
+        count_vote_before(core, voter)
+        if core.is_leader and not was_leader:
+            record.consensus.won(orders[core.id]._replica)
 
     def turn(replica: Replica, *, hold: bool = False) -> Effects:
         effects = turn_before(replica, hold=hold)
@@ -290,12 +298,13 @@ def recording(record: Record) -> Iterator[None]:
         (node_module.Node, "_report_fault", fault),
         (Replica, "_applied_batch", applied_batch),
         (Replica, "_in_slices", in_slices),
+        (RaftCore, "_count_vote", count_vote),
     ]
     before = [getattr(owner, name) for owner, name, _ in observers]
     applied_before, take_role_before, turn_before, persisted_before, begin_before, add_before = (
         before[:6]
     )
-    applied_run_before, in_slices_before = before[7:]
+    applied_run_before, in_slices_before, count_vote_before = before[7:]
     for owner, name, observer in observers:
         setattr(owner, name, observer)
     try:

@@ -5,6 +5,7 @@ from functools import cache
 
 import pytest
 
+from coordinator.raft import RaftCore
 from tests.simulation.faults import ADVERSARIAL
 from tests.simulation.hunting import hunt, last_seeds, seeds_for
 from tests.simulation.mutants import MUTANTS
@@ -28,6 +29,20 @@ def test_a_seed_keeps_the_invariants(seed: int):
 def test_a_follower_that_misses_its_leaders_reboot_extends_no_deadline():
     """In this seed, the leader is reelected before one follower has heard from it again."""
     assert violations_of(29981474) == []
+
+
+@pytest.mark.medium
+def test_a_state_may_be_damaged_just_after_the_deciding_vote():
+    assert violations_of(29982356) == []
+
+
+@pytest.mark.slow
+def test_the_election_of_a_damaged_member_is_detected(monkeypatch):
+    monkeypatch.setattr(RaftCore, "allow_campaigns", lambda core, is_allowed: None)
+    runs = (simulate(seed, ADVERSARIAL) for seed in range(1, SEARCHED_SEEDS_MAX))
+    assert any(
+        "leads in term" in text and "is wrong" in text for run in runs for text in run.violations
+    )
 
 
 @pytest.mark.slow

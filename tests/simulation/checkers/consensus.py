@@ -59,12 +59,16 @@ class Consensus:
     _seen_in_term: list[tuple[int, int]] = field(default_factory=list)
     """(term of whoever applied it first, index); both rise."""
 
+    def won(self, replica: Replica) -> None:
+        """Check a member at the deciding vote; its state may be damaged before its next turn."""
+        core = core_of(replica)
+        if replica.machine.differs_from:
+            self.violate(f"{core.id:x} leads in term {core.term}, though its state is wrong")
+
     def elected(self, replica: Replica) -> None:
         """Somebody leads: nobody else may in this term, and it lacks nothing committed before."""
         core = core_of(replica)
         self.note(f"{core.id:x} leads in term {core.term}")
-        if replica.machine.differs_from:
-            self.violate(f"{core.id:x} leads in term {core.term}, though its state is wrong")
         other = self.leaders.setdefault(core.term, core.id)
         if other != core.id:
             self.violate(f"{core.id:x} and {other:x} both lead in term {core.term}")
