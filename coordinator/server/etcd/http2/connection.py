@@ -699,7 +699,6 @@ class Http2Connection(asyncio.Protocol):
 
     def write_queued(self, frame: bytes, body_bytes: int) -> None:
         """Queue a DATA frame whose body was counted by `add_queued`, and fits into the window."""
-        self._stalled_s = 0.0  # The client is reading, even if new answers refill the queue.
         self.send_window -= body_bytes
         self.queued_bytes -= body_bytes
         self.ahead_bytes += body_bytes
@@ -772,7 +771,7 @@ class Http2Connection(asyncio.Protocol):
     def _pump(self) -> None:
         """Send what the windows allow, round-robin among the blocked streams."""
         stuck: dict[int, Http2Stream] = {}
-        blocked = self._blocked
+        blocked, queued_before = self._blocked, self.queued_bytes
         while blocked and self.has_room and self.send_window > 0 and not self._is_closed:
             stream = blocked.pop(next(iter(blocked)))
             if stream.pump():
@@ -780,6 +779,8 @@ class Http2Connection(asyncio.Protocol):
             elif stream.id in self._streams:
                 stuck[stream.id] = stream
         blocked.update(stuck)
+        if self.queued_bytes < queued_before:
+            self._stalled_s = 0.0  # The client is reading, even if new answers refill the queue.
         self._resume()
 
     # ------------------------------------------------------------- slow readers

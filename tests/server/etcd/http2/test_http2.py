@@ -580,6 +580,22 @@ async def test_a_client_that_keeps_reading_stays_connected_while_its_queue_grows
 
 
 @pytest.mark.medium
+async def test_small_answers_do_not_hide_that_a_client_has_stalled(hasty):
+    """Its reads are deferred for as long as it stays connected."""
+    async with connected(hasty.port, greets=False) as stalled:
+        stalled.start({frames.INITIAL_WINDOW_SIZE: 1000})
+        stalled.writer.write(frames.window_update(0, 1 << 24))
+        await stalled.call(PUT, key=b"unread", value=b"x" * 1_000_000)
+        for _ in range(3):
+            stalled.write(stalled.open(RANGE), METHODS[RANGE].request(key=b"unread"), last=True)
+        pings = 0
+        while frame := await stalled.frame(0):
+            pings += frame.kind == frames.PING
+            assert pings < 50
+            stalled.write(stalled.open(PUT), METHODS[PUT].request(key=b"small"), last=True)
+
+
+@pytest.mark.medium
 async def test_a_reading_client_gets_responses_of_any_size(strict: Running) -> None:
     """A client with large windows is not disconnected for data it has had no time to read."""
     async with connected(strict.port) as grpc:
