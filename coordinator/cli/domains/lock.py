@@ -28,7 +28,7 @@ GUESSES = {
     "list": "To list locks, run `coordctl lock ls`",
     "help": "For help, run `coordctl lock --help`",
     **dict.fromkeys(
-        ("status", "info", "get", "describe", "inspect"),
+        ("status", "info", "get", "describe", "inspect", "holder", "who", "watch"),
         "To inspect a lock, run `coordctl lock show NAME`",
     ),
     **dict.fromkeys(
