@@ -119,19 +119,21 @@ def signal_each(number: int, processes: dict[int, Entry], signalled: set[int]) -
     """
     switchers = USER_SWITCHERS if number in (signal.SIGINT, signal.SIGTERM) else ()
     can_bypass = {row.parent for pid, row in processes.items() if not is_forbidden(pid)}
+    sudos = {pid for pid, row in processes.items() if row.program == b"sudo"}
     relaying: set[int] = set()
     relayed_groups: set[int] = set()
     has_waited = False
     for pid, row in processes.items():
-        if row.parent in relaying and processes[row.parent].program == b"sudo":
-            relayed_groups.add(pid)  # On its own terminal, sudo signals its child's whole group.
+        # On its own terminal, a second sudo process signals its child's whole group.
+        if row.parent in relaying and {row.parent, processes[row.parent].parent} <= sudos:
+            relayed_groups.add(pid)
         if pid in signalled:
             pass
         elif row.parent in relaying or row.group in relayed_groups:
             if not has_waited:
                 has_waited = True
                 time.sleep(RELAY_SECONDS)  # A script must get the signal before its own step ends.
-        elif switchers and row.program == b"sudo" and pid in can_bypass:
+        elif switchers and pid in sudos and pid in can_bypass:
             continue
         else:
             with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -257,6 +257,9 @@ ROWS |= {
     "old-sudo-terminal-loss": typed_as_nobody(
         f"{OLD_SUDO} {TWO_STEPS}; exit", lose_lock, 143, "SIGTERM"
     ),
+    "sudo-own-group-loss": as_nobody(
+        f"sudo -n perl -e 'setpgrp; system @ARGV' sh -c {TWO_STEPS}", lose_lock, 143, "SIGTERM"
+    ),
     "setpriv-terminal-sigterm": terminated(f"exec setpriv --reuid=nobody sh -c {TWO_STEPS}"),
 }
 
@@ -264,7 +267,7 @@ ROWS |= {
 @pytest.fixture
 def shared_folder() -> Iterator[Path]:
     """A folder in which the user ``nobody`` can run `child_program`."""
-    programs = ("su", "runuser", "sudo", "setpriv", SYSTEM_PYTHON)
+    programs = ("su", "runuser", "sudo", "setpriv", "perl", SYSTEM_PYTHON)
     if os.geteuid() != 0 or not all(map(shutil.which, programs)):
         pytest.skip(f"needs root and {', '.join(programs)}")
     with socket_folder() as name:
