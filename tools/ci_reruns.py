@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import errno
 import re
-from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.errors import ConnectFailed
@@ -16,38 +15,43 @@ from coordinator_sdk.errors import ConnectFailed
 if TYPE_CHECKING:
     from collections.abc import Container
 
-SAFETY_FOLDERS: Final = (
-    "tests/api/isolation",
-    "tests/chaos",
-    "tests/drill",
-    "tests/engines",
-    "tests/linearizability",
-    "tests/member_states",
-    "tests/promises",
-    "tests/property",
-    "tests/raft",
-    "tests/recovery",
-    "tests/replica",
-    "tests/sdk/connection/applications",
-    "tests/sdk/grants",
-    "tests/simulation",
-    "tests/state",
-    "tests/storage",
+RERUNNABLE: Final = (
+    "tests/agent/",
+    "tests/api/http/",
+    "tests/api/limits/",
+    "tests/bench/",
+    "tests/cli/test_coordctl",
+    "tests/compat/",
+    "tests/dashboard/",
+    "tests/deploy/",
+    "tests/docs/",
+    "tests/examples/",
+    "tests/leaks/",
+    "tests/net/",
+    "tests/platforms/",
+    "tests/sdk/contrib/",
+    "tests/sdk/instances/",
+    "tests/sdk/lowest_versions/",
+    "tests/sdk/testing/",
+    "tests/server/",
+    "tests/shape/",
 )
+"""The prefixes of the tests of front ends, integrations and tools. All others test safety."""
 SAFETY_MARKERS: Final = ("guarantee", "threat")
 _FAILED_START: Final = re.compile(
     r"port \d+ is in use by another program"
-    r"|the coordinator at \S+ is not ready"
+    r"|the coordinator at \S+ is not ready(?!(?s:.*)serving http)"
     r"|the coordinator exited with status \d+:(.*\n)+.*already in use.*\s*\Z"
 )
-"""What `CoordinatorProcess` says about a port collision, and about a server that starts slowly."""
+"""What `CoordinatorProcess` says about a port collision, and about a server that starts slowly.
+
+If the server's log shows that it has served before, it has failed to recover instead."""
 
 
 def is_safety_test(node_id: str, markers: Container[str]) -> bool:
     """Return whether the failure of a test may mean that a guarantee was violated."""
-    path = PurePosixPath(node_id.partition("::")[0])
     is_marked = any(marker in markers for marker in SAFETY_MARKERS)
-    return is_marked or any(map(path.is_relative_to, SAFETY_FOLDERS))
+    return is_marked or (node_id.startswith("tests/") and not node_id.startswith(RERUNNABLE))
 
 
 def is_environment_failure(error: BaseException) -> bool:

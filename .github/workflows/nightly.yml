@@ -47,6 +47,7 @@ jobs:
       fail-fast: false
       matrix:
         part:
+          - tables
           - drills
           - engine-drills
           - fleet

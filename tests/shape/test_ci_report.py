@@ -12,7 +12,7 @@ from coordinator_sdk.errors import ConnectFailed
 from coordinator_sdk.testing import CoordinatorProcess
 from tools.ci_plugin import ABORTED
 from tools.ci_report import RERUNS_MAX, main
-from tools.ci_reruns import SAFETY_FOLDERS, is_environment_failure
+from tools.ci_reruns import RERUNNABLE, is_environment_failure
 
 ROOT = Path(__file__).resolve().parents[2]
 PYTEST = [sys.executable, "-m", "pytest", "-p", "tools.ci_plugin"]
@@ -97,11 +97,11 @@ UNSAFE = "a safety test has failed"
     ("folder", "marker", "failure", "status", "line"),
     [
         ("chaos", "slow", "assert False, 'two holders'", 1, UNSAFE),
-        ("chaos", "slow", "raise TimeoutError", 1, UNSAFE),
+        ("new", "slow", "raise TimeoutError", 1, UNSAFE),
         ("chaos", "slow", "collide_in_cleanup()", 1, UNSAFE),
-        ("cli", "guarantee('fencing')", "os._exit(1)", 1, UNSAFE),
+        ("docs", "guarantee('fencing')", "os._exit(1)", 1, UNSAFE),
         ("chaos", "slow", "collide()", 0, "passed only in a rerun"),
-        ("cli", "slow", "assert False", 0, " s  tests/cli"),
+        ("docs", "slow", "assert False", 0, " s  tests/docs"),
     ],
 )
 def test_a_safety_test_may_not_fail_once(tmp_path, folder, marker, failure, status, line):
@@ -111,8 +111,18 @@ def test_a_safety_test_may_not_fail_once(tmp_path, folder, marker, failure, stat
     check_steps(tmp_path, 'tested quick test "-n 1 --dist loadfile"', status, line)
 
 
-def test_the_safety_folders_exist():
-    assert [folder for folder in SAFETY_FOLDERS if not (ROOT / folder).is_dir()] == []
+def test_the_rerunnable_paths_exist():
+    assert [prefix for prefix in RERUNNABLE if not any(ROOT.glob(f"{prefix}*"))] == []
+
+
+@pytest.mark.slow
+@pytest.mark.process
+def test_a_failed_recovery_is_not_blamed_on_the_environment(tmp_path):
+    server = CoordinatorProcess(tmp_path / "data").start(within=60)
+    server.kill()
+    with pytest.raises(ConnectFailed) as failure:
+        server.start(within=0.001)
+    assert not is_environment_failure(failure.value)
 
 
 @pytest.mark.slow
