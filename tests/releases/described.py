@@ -68,7 +68,9 @@ def _described(url: str) -> Any:
 
 
 def _name(part: Any) -> str:
-    return str(part.get("name", part) if isinstance(part, dict) else part)
+    if not isinstance(part, dict):
+        return str(part)
+    return str(part.get("name", {key: value for key, value in part.items() if key not in WORDS}))
 
 
 def metrics(url: str) -> dict[str, Any]:
