@@ -33,9 +33,10 @@ def test_a_key_keeps_its_numbers_in_every_view(tab, client):
     expect_json(tab.fact("value"), DOCUMENT)
 
 
-def test_json_is_indented(tab, client):
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+def test_json_is_indented(tab, client, mark):
     value = {"a": [1, {"b": None}, [], {}], "Grüße": 'two  spaces, "quotes" and \\'}
-    client.kv.put("indented", json.dumps(value))
+    client.kv.put("indented", mark + json.dumps(value))
     tab.open("keys", "key", "indented")
     assert tab.fact("value").text_content() == json.dumps(value, indent=2, ensure_ascii=False)
 

@@ -28,6 +28,11 @@ _SOURCES: Final = {
     "id": "an `id` from `GET /v1/messages/planned`",
     "ids": "IDs from `GET /v1/consumers/{name}/dead`",
 }
+_PREREQUISITES: Final = {
+    "topics_request": "First, keep `GET /v1/topics/{pattern}/requests` open in another tab.",
+    "consumers_take": "First, create the group with `PUT /v1/consumers/{name}`.",
+}
+"""Earlier steps that supply no ID."""
 
 
 def complete_example(operation: dict[str, Any], schemas: dict[str, Any]) -> None:
@@ -39,6 +44,8 @@ def complete_example(operation: dict[str, Any], schemas: dict[str, Any]) -> None
             _complete_parameter(parameter)
     if body := operation.get("requestBody"):
         _complete_body(body, schemas)
+        if step := _PREREQUISITES.get(operation["operationId"]):
+            body["description"] = f"{step}\n\n{body.get('description', '')}".rstrip()
 
 
 def _complete_parameter(parameter: dict[str, Any]) -> None:

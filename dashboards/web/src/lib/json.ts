@@ -45,7 +45,7 @@ export function fieldText(text: string, name: string): string {
 /** The tokens of a text; none if it is not JSON. */
 function tokensOf(text: string): string[] {
   try {
-    JSON.parse(text);
+    JSON.parse(text.replace(/^\uFEFF/, "")); // TOKEN skips a byte order mark as white space.
     return text.match(TOKEN) ?? [];
   } catch {
     return [];

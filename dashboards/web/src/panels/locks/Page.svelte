@@ -94,7 +94,6 @@
       tone,
       isOptional: true,
     },
-    { title: "Waiting", kind: "number", width: 90, value: ({ waiting }) => waiting, isOptional: true },
     { title: "Fencing token", kind: "number", width: 130, value: ({ holder }) => holder?.token, isOptional: true },
     { title: "Reason", value: ({ holder }) => holder?.reason, isOptional: true },
   ];

@@ -32,4 +32,13 @@
     padding: 4px 0;
     font-size: 13px;
   }
+
+  /* One message of many lines must not fill the list. */
+  .verbatim {
+    display: inline-block;
+    max-width: 100%;
+    max-height: 12lh;
+    overflow-y: auto;
+    vertical-align: top;
+  }
 </style>
