@@ -20,11 +20,11 @@ from ._base.arguments import (
 )
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._connection.calls import LEAVE_SECONDS, call_for, contained, note_failure
-from ._connection.connection import ClusterConnection, now
+from ._connection.connection import LOST_COMMITS, ClusterConnection, now
 from ._connection.events import describe_also_lost
 from ._connection.loop_bound import LossEvent, notice_expiry
 from ._connection.process import process_facts
-from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
+from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal, margin
 from ._parts.pages import fetch_all_pages
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
@@ -213,11 +213,20 @@ class Session:
                 moves.append(dependent.session_lost(renewal.reason))
         if not self.is_ended:  # The cluster may still have the session; closing frees its grants.
             self._moving = [move for move in moves if asyncio.isfuture(move)]
+            if renewal.reason == LOST_COMMITS:
+                self._moving.append(self._time_to_stop())
             if self._moving:
                 self._link.renewals.migrating_ttls[self.id] = self.ttl
             for move in self._moving:
                 move.add_done_callback(self._close_if_moved)
             self._close_if_moved()
+
+    def _time_to_stop(self) -> asyncio.Future[None]:
+        """Return a future for the time that holders would have had to stop before an expiry."""
+        loop = self._link.own_loop
+        elapsed: asyncio.Future[None] = loop.create_future()
+        loop.call_later(min(margin(self.ttl), LEAVE_SECONDS), elapsed.set_result, None)
+        return elapsed
 
     def _report_loss(self, lost: list[str]) -> None:
         self._link.reporter.report(
@@ -501,11 +510,16 @@ class Sessions:
         openings = [task for task in self._openings.values() if not task.done()]
         for task in (*openings, *self._retirements):
             task.cancel()
-        closing = [
+        closing: list[asyncio.Future[Any]] = [
             asyncio.ensure_future(session.close())
             for session in list(self._live_sessions.values())
             if session.alive and self._link.connected
         ]
+        if self._link.connected:
+            closing += [
+                self._link.call_uncancellable(SessionClose(lost), LEAVE_SECONDS)
+                for lost in list(self._link.renewals.migrating_ttls)
+            ]
         for request in closing:  # Before waiting, because the wait may be cancelled.
             request.add_done_callback(note_failure)
         if openings or closing:

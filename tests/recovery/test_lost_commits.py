@@ -82,6 +82,24 @@ async def grant(scene):
     await scene.lock_is_free()
 
 
+async def write_that_a_holder_saw(scene):
+    """Its lock has survived, and passes on only once it has had time to stop, or has closed."""
+    lock = await scene.client.locks.lock("prices", ttl=TTL).acquire()
+    token = lock.token
+
+    async def holder_after_the_loss():
+        await lock.lost.wait()
+        await scene.client.kv.put("barrier", b"")  # It follows any release that the loss has sent.
+        return (await scene.client.locks.get("prices")).holder
+
+    await scene.stop_replication()
+    await scene.client.kv.put("unrelated", b"")
+    holder, _ = await asyncio.gather(holder_after_the_loss(), scene.fail_over())
+    assert holder.token == token
+    await scene.client.close()
+    await scene.lock_is_free()
+
+
 async def release(scene):
     async with scene.client.locks.lock("prices", ttl=TTL):
         await scene.stop_replication()
@@ -120,6 +138,17 @@ async def registration_that_replaced_another(scene):
         await scene.stop_replication()
     await register(scene.client, 2, instance="web")
     await scene.fail_over()
+    await scene.lists(2)
+
+
+async def registration_that_is_replaced_afterward(scene):
+    await scene.stop_replication()
+    earlier = await register(scene.client, 1, instance="web")
+    await scene.deployment.cut_off()
+    await scene.deployment.lose_commits()
+    await register(scene.other, 2, instance="web")
+    await scene.deployment.reconnect()
+    await until(lambda: earlier.state == "replaced", interval=0.05, deadline=PATIENCE_SECONDS)
     await scene.lists(2)
 
 
@@ -274,12 +303,14 @@ NIGHTLY = [
     resignation,
     registration,
     registration_that_replaced_another,
+    registration_that_is_replaced_afterward,
     deregistration,
     deregistration_by_the_agent,
     creation_of_a_topic,
     last_message,
     last_message_with_a_filter,
     last_message_of_coordctl,
+    write_that_a_holder_saw,
     write_that_the_client_never_saw,
 ]
 

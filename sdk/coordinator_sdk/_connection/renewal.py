@@ -120,7 +120,7 @@ class LeaseRenewals:
         is_failing: Whether the last renewal on this connection failed.
         renewed_at: When the last acknowledged renewal was sent.
         migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
-            session. They cap the pause between connection attempts.
+            session, or whose holders are stopping. They cap the pause between connection attempts.
     """
 
     def __init__(self) -> None:

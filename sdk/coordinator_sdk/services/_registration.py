@@ -17,6 +17,7 @@ from .._connection.calls import log_crash
 from .._connection.client_stream import ClientStream
 from .._connection.process import generator
 from .._parts.backoff import Backoff
+from .._parts.pages import fetch_all_pages
 from .._parts.reopening import Reopener
 from .._threads import run_in_thread
 from ..errors import (
@@ -42,6 +43,7 @@ from ..protocol.services import (
     PROBING,
     STATUSES,
     Instance,
+    ServiceDiscover,
     ServiceRegister,
     ServiceRegisterResult,
     ServiceResult,
@@ -591,11 +593,8 @@ class Registration(WarnsIfUnused):
                 result = await self._link.call(request)
             except NotHeld as error:
                 holder = int(error.details.get("session", "0"), 16)
-                # The holder may be an earlier attempt that got no answer, or a predecessor that a
-                # database failover has brought back.
-                hello = self._link.hello
-                is_undone = hello is not None and hello._has_lost(self.revision)
-                if holder == renews or not (holder in self._sessions_tried or is_undone):
+                is_own = holder in self._sessions_tried  # an earlier attempt that got no answer
+                if holder == renews or not (is_own or await self._has_predecessor_returned()):
                     raise
                 renews = holder
                 continue
@@ -603,6 +602,16 @@ class Registration(WarnsIfUnused):
             self._sent, self._sent_revision = None if reason else report, result.revision
             if self._body is body:  # Otherwise `update` was called meanwhile.
                 return result
+
+    async def _has_predecessor_returned(self) -> bool:
+        """Whether a database failover has undone this registration, and no newer one exists."""
+        hello = self._link.hello
+        if hello is None or not hello._has_lost(self.revision):
+            return False
+        body = self._body
+        request = ServiceDiscover(body.namespace, body.service, statuses=["*"])
+        listed = await fetch_all_pages(self._link, request, "instances")
+        return all(one.revision < self.revision for one in listed if one.instance == body.instance)
 
     async def _start(self) -> Self:
         self._creation_site = None

@@ -331,7 +331,7 @@ export class Ticket {
     if (this.#state !== "held") return;
     this.lose(error.message);
     // The session is not closed before its instances have moved; the next holder need not wait for that.
-    if (!this.#pool.closing.aborted) this.#sendRelease().catch(ignore);
+    if (!this.#pool.closing.aborted && !this.#session.isLostEarly) this.#sendRelease().catch(ignore);
   }
 
   #end(reason: CoordinatorError | undefined): void {

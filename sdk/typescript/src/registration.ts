@@ -170,7 +170,7 @@ export class KeptRegistration implements Registration {
         this.#sessionIds = new Set([session.id]);
         if (session.alive && !this.signal.aborted) return this.#attach(session);
       } catch (error) {
-        if (!this.#recover(error, session)) throw error;
+        if (!(await this.#recover(error, session))) throw error;
       } finally {
         leave();
       }
@@ -178,7 +178,7 @@ export class KeptRegistration implements Registration {
   }
 
   /** Prepare the next attempt to register; false if repeating it at once would not help. */
-  #recover(error: unknown, session: RenewedSession | undefined): boolean {
+  async #recover(error: unknown, session: RenewedSession | undefined): Promise<boolean> {
     if (hasCode(error, "session_not_found")) {
       session?.lose(error.message);
     } else if (hasCode(error, "cluster_mismatch")) {
@@ -186,13 +186,21 @@ export class KeptRegistration implements Registration {
       this.#renews = undefined;
       this.#sessionIds.clear();
     } else if (hasCode(error, "not_held")) {
-      // The holder may be an earlier attempt that got no answer, or a predecessor that a database failover has brought back.
+      // The holder may be an earlier attempt that got no answer.
       const holder = String(error.details.session);
-      const isUndone = this.#pool.connection._hasLost(this.#registeredRevision);
-      if (holder === this.#renews || !(this.#sessionIds.has(holder) || isUndone)) return false;
+      if (holder === this.#renews || !(this.#sessionIds.has(holder) || (await this.#hasPredecessorReturned()))) return false;
       this.#renews = holder;
     } else return false;
     return true;
+  }
+
+  /** Whether a database failover has undone this registration, and no newer one exists. */
+  async #hasPredecessorReturned(): Promise<boolean> {
+    const { connection } = this.#pool;
+    if (!connection._hasLost(this.#registeredRevision)) return false;
+    const { instance, ...service } = this.#key;
+    const { instances } = await connection.call("services.discover", { ...service, statuses: ["*"] });
+    return instances.every((one) => one.instance !== instance || one.revision < this.#registeredRevision);
   }
 
   async #registerAgain(): Promise<void> {

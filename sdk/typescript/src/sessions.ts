@@ -66,6 +66,8 @@ export class RenewedSession implements Session {
   readonly id: string;
   readonly ttlMs: number;
   readonly connection: Connection;
+  /** Whether it was lost without the usual margin, so that its grants must stay until it is closed. */
+  isLostEarly = false;
   readonly #controller = refreshingController(() => this.alive);
   readonly #dependents = new Set<Dependent>();
   readonly #tickets = new Set<Dependent>();
@@ -155,6 +157,15 @@ export class RenewedSession implements Session {
     if (this.#loss) return;
     // Closing it before its instances have moved would make them disappear for a moment.
     void Promise.allSettled(this.#end(`the session was lost: ${reason}`)).then(() => this.#sendClose());
+  }
+
+  /** Like `lose`, but first give its holders the time to stop that they would have had before an expiry. */
+  async loseEarly(reason: string): Promise<void> {
+    if (this.#loss) return;
+    this.isLostEarly = true;
+    const stopped = new Promise<void>((resolve) => after(Math.min(marginMs(this.ttlMs), STOP_MS), resolve));
+    await Promise.allSettled([stopped, ...this.#end(`the session was lost: ${reason}`)]);
+    await this.#sendClose();
   }
 
   /** Stop the tickets, and accept no more. If callbacks are running, return a bounded wait for them. */
@@ -276,6 +287,8 @@ export class SessionPool {
   readonly #shared = new Map<number, RenewedSession>();
   readonly #opening = new Map<number, Promise<RenewedSession>>();
   #successor: SessionPool | undefined;
+  /** Settles when the sessions that a database failover has cost are closed. */
+  #earlyLosses: Promise<unknown> | undefined;
 
   constructor(connect: () => Connection) {
     this.#connect = connect;
@@ -287,7 +300,8 @@ export class SessionPool {
     };
     // A session may now hold what the program has released, or lack what it has acquired.
     this.connection._onLostCommits = () => {
-      for (const session of [...this.#live]) session.lose("a database failover has lost changes that this client had seen");
+      const reason = "a database failover has lost changes that this client had seen";
+      this.#earlyLosses = within(STOP_MS + LEAVE_MS, Promise.all([...this.#live].map((session) => session.loseEarly(reason))));
     };
   }
 
@@ -367,7 +381,7 @@ export class SessionPool {
     // A callback may use any of the sessions.
     await Promise.all([...this.#live].map((session) => session.stopTickets(error)));
     const closed = Promise.all([...this.#live].map((session) => session.close()));
-    await Promise.all([within(waitMs, closed), this.#successor?.close(waitMs)]);
+    await Promise.all([within(waitMs, closed), this.#earlyLosses, this.#successor?.close(waitMs)]);
     this.connection.close();
   }
 }
