@@ -25,8 +25,9 @@ SPACE_RETRY_SECONDS: Final = 1.0
 
 REMEDY: Final = (
     "if a majority of the members is healthy, replace this one (`coordctl member remove`, then "
-    "`coordctl member add`). Otherwise, restore a backup on every member; never restore only one "
-    "member of a cluster, and never delete a log segment. If state.db is intact, "
+    "`coordctl member add`), and start it with an empty data directory. Otherwise, restore a "
+    "backup on every member; never restore only one member of a cluster, and never delete a log "
+    "segment. If state.db is intact, "
     "`coordctl snapshot salvage DATA_DIR FILE` makes a backup from it, without the last writes "
     "that had reached only the log"
 )

@@ -24,10 +24,12 @@ if TYPE_CHECKING:
 CONNECT_SECONDS = 1.0
 """How long an endpoint whose machine is gone may delay a command."""
 ADVICE = (
-    "Check --endpoints. If one member was restored or started alone, stop it now, because each "
-    "cluster grants the same locks. Then remove it from the original cluster, add it again, and "
-    "start it with an empty data directory. Keep its old directory if you need the writes that it "
-    "accepted. If you are restoring all members, finish that instead."
+    "Check --endpoints. If one member was restored or started alone while the original cluster "
+    "still has a leader, stop that member now, because each cluster grants the same locks. Then "
+    "remove it from the original cluster, add it again, and start it with an empty data directory. "
+    "Keep its old directory if you need the writes that it accepted. If you are restoring all "
+    "members, or recovering from a lost majority with --force-new-cluster, stop the members that "
+    "have the old data instead, and finish that procedure."
 )
 
 
@@ -66,16 +68,17 @@ async def greetings(context: Context, urls: Iterable[str]) -> dict[str, HelloRes
 async def checked_client(context: Context) -> AsyncIterator[Client]:
     """Connect for a command that must not act on a member that has left the others.
 
-    The other endpoints are asked only if the cluster accounts for at most half of the endpoints,
-    so that a silent member of an intact cluster delays nothing.
+    The other endpoints are asked only if the cluster advertises at most half of them, so that a
+    silent member of an intact cluster usually delays nothing.
 
     Raises:
         CommandError: Another endpoint serves a different, larger cluster.
     """
     async with context.client() as client:
         own = _internal.connection_of(client).hello
-        if own is not None and 2 * len(own.endpoints) <= len(context.endpoints):
-            others = [url for url in context.endpoints if url != client.endpoint]
+        known = {client.endpoint, *(own.endpoints if own else ())}
+        others = [url for url in context.endpoints if url not in known]
+        if own is not None and 2 * len(others) >= len(context.endpoints):
             larger = {
                 url: hello.cluster
                 for url, hello in (await greetings(context, others)).items()
