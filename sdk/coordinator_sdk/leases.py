@@ -60,7 +60,6 @@ class Lease:
         return "idle" if self._renewal is None else self._renewal.state
 
     def _notice_loss(self) -> str:
-        # The id of a revoked lease may be in use again, so its deadline must have no effect.
         if self._renewal is None or is_handled(self.lost):
             return ""
         return notice_expiry(self._renewal, self._link)
@@ -92,8 +91,12 @@ class Lease:
         self._leases._link.schedule_check_by(self._renewal.next_at)
 
     def _on_renewal_change(self, renewal: Renewal) -> None:
-        if renewal.state == LOST:
-            self._stop_renewing()
+        if renewal.state != LOST:
+            return
+        # After a revocation, its id may belong to another lease.
+        if self._link.renewals.by_lease.get(self.id) is renewal:
+            self._leases._drop(self.id)
+        self.lost.set()
 
     def _stop_renewing(self) -> None:
         self._leases._drop(self.id)

@@ -33,6 +33,7 @@ import threading
 import time
 import warnings
 import weakref
+from _thread import allocate_lock
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -54,6 +55,8 @@ if TYPE_CHECKING:
     from ..client import Client
 
 T = TypeVar("T")
+_TURN_SECONDS = 0.05
+"""How long a question waits for a turn of the loop before it is answered without one."""
 JOIN_SECONDS = 5.0
 EXIT_SECONDS = 1.0
 """How long an exiting process waits for its unclosed clients to close."""
@@ -262,12 +265,23 @@ class Portal:
         return work()
 
     def ask(self, question: Callable[[], T]) -> T:
-        """Ask whether something is held, without waiting for the loop, which may be blocked.
+        """Ask whether something is held, even if the loop is blocked.
 
-        A greenlet does wait, because that may be the only place where its work lets others run.
+        The loop gets a turn first, because work that holds the GIL may give it no other chance to
+        renew. For a greenlet, that may also be the only place where it lets others run.
         """
-        is_greenlet = _green.library() is not None and not _green.is_in_client_loop()
-        return self.run_now(question) if is_greenlet else self.run_here(question)
+        background = self._background
+        is_in_loop = hasattr(_green.this_thread, "background")
+        if background is None or background.is_inherited or is_in_loop:
+            return self.run_here(question)
+        if _green.library() is not None:
+            return self.run_now(question)
+        turn = allocate_lock()
+        turn.acquire()
+        with contextlib.suppress(RuntimeError):  # The loop has been closed.
+            background.loop.call_soon_threadsafe(turn.release)
+            turn.acquire(timeout=_TURN_SECONDS)
+        return self.run_here(question)
 
     # ------------------------------------------------------------- closing
 

@@ -206,7 +206,11 @@ class Registration(WarnsIfUnused):
 
     @property
     def state(self) -> str:
-        """``new``, ``registered``, ``lost``, ``deregistered``, ``replaced`` or ``removed``."""
+        """``new``, ``registered``, ``lost``, ``deregistered``, ``replaced`` or ``removed``.
+
+        While it is ``lost``, it is registering again. It is ``replaced`` if another process has its
+        id, and ``removed`` if another client has deregistered it.
+        """
         state, session = self._state, self._session
         is_overdue = state == REGISTERED and session is not None and not session.alive
         return LOST if is_overdue and not self._link.closing else state

@@ -11,9 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from coordinator_sdk import ClientClosed, LockLost, NotHeld, SessionLost
+from coordinator_sdk import ClientClosed, LockLost, NotHeld, SessionLost, sync
 from coordinator_sdk._connection.clock import now
 from coordinator_sdk._grants import time_limit
+from coordinator_sdk.testing import embedded
 from tests.sdk.grants.losses import in_virtual_time
 from tests.sdk.interrupting import SOURCES
 
@@ -186,3 +187,26 @@ async def test_a_revoked_lease_is_lost(client):
     async with client.leases.grant(TTL) as lease:
         assert lease.state == "connected"
     assert lease.state == "lost"
+
+
+@in_virtual_time
+async def test_asking_a_revoked_lease_spares_another_with_its_id(client, cluster):
+    revoked = await client.leases.grant(2, lease=7)
+    await client.leases.revoke(7)
+    current = await client.leases.grant(2, lease=7)
+    revoked._renewal.deadline -= TTL
+    assert revoked.state == "lost"
+    await asyncio.sleep(10)
+    assert await current.keepalive()
+
+
+def test_a_synchronous_check_gives_the_loop_a_turn():
+    """Work that holds the GIL between its checks depends on that for its renewals."""
+    with embedded() as server, sync.Client(server.url) as client, client.locks.lock("l") as lock:
+        turns, had_turn = [], 0
+        for number in range(100):
+            # Unlike `call_soon_threadsafe`, this does not wake the loop.
+            lock._inner._link.own_loop.call_soon(turns.append, number)
+            lock.check()
+            had_turn += number in turns
+        assert had_turn > 50
