@@ -137,7 +137,10 @@ async def registration_that_replaced_another(scene):
         await register(predecessor, 1, instance="web")
         await scene.stop_replication()
     await register(scene.client, 2, instance="web")
-    await scene.fail_over()
+    await scene.deployment.cut_off()
+    await scene.deployment.lose_commits()
+    await scene.other.services.set_status("shop", "web", "warning")  # This makes it no successor.
+    await scene.deployment.reconnect()
     await scene.lists(2)
 
 

@@ -67,7 +67,7 @@ INTERFACE = [
     Allowed(SERVER, "_can_take_over", "The agent's DNS shares this rule with calls by name."),
     Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
     Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
-    Allowed("_connection services", "_has_lost", "The greeting says what a failover has lost."),
+    Allowed("_connection services", "_jump_over", "The greeting says what a failover has lost."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
     Allowed("_connection", "_path _read_file", "A connection follows its credential's file."),
     Allowed("client", "_with_timeout", "A retry policy without a deadline takes the timeout."),

@@ -633,7 +633,7 @@ class ClusterConnection(LoopBound):
         self._rotation.note_greeting(result.endpoints)
         self.heartbeat.is_indirect = self._rotation.is_indirect(self.endpoint)
         self.standby.resume(result)
-        if result._has_lost(self.conversation.observed_revision):
+        if result._jump_over(self.conversation.observed_revision) is not None:
             # A session may now hold what the program has released, or lack what it has acquired.
             self.conversation.observed_revision = 0
             _log.warning(LOST_COMMITS)

@@ -82,9 +82,10 @@ class HelloResult(Struct, array_like=True):
     reached: list[Id] = []
     revision_jumps: list[RevisionJump] = []
 
-    def _has_lost(self, revision: int) -> bool:
-        """Return whether a database failover has lost a revision."""
-        return any(jump.before < revision < jump.after for jump in self.revision_jumps)
+    def _jump_over(self, revision: int) -> RevisionJump | None:
+        """Return the jump of the database failover that has lost a revision, if one has."""
+        jumps = (jump for jump in self.revision_jumps if jump.before < revision < jump.after)
+        return next(jumps, None)
 
 
 class SilentMembers(Struct, array_like=True, tag="silent_members"):

@@ -23,6 +23,7 @@ from .._threads import run_in_thread
 from ..errors import (
     ClientClosed,
     ClusterMismatch,
+    Compacted,
     CoordinatorError,
     InvalidRequest,
     NoSpace,
@@ -598,7 +599,7 @@ class Registration(WarnsIfUnused):
             except NotHeld as error:
                 holder = int(error.details.get("session", "0"), 16)
                 is_own = holder in self._sessions_tried  # an earlier attempt that got no answer
-                if holder == renews or not (is_own or await self._has_predecessor_returned()):
+                if holder == renews or not (is_own or await self._is_revived_predecessor(holder)):
                     raise
                 renews = holder
                 continue
@@ -607,15 +608,20 @@ class Registration(WarnsIfUnused):
             if self._body is body:  # Otherwise `update` was called meanwhile.
                 return result
 
-    async def _has_predecessor_returned(self) -> bool:
-        """Whether a database failover has undone this registration, and no newer one exists."""
-        hello = self._link.hello
-        if hello is None or not hello._has_lost(self.revision):
+    async def _is_revived_predecessor(self, holder: int) -> bool:
+        """Whether a session has the id only because a database failover undid this registration."""
+        hello, body = self._link.hello, self._body
+        jump = None if hello is None else hello._jump_over(self.revision)
+        if jump is None:
             return False
-        body = self._body
-        request = ServiceDiscover(body.namespace, body.service, statuses=["*"])
-        listed = await fetch_all_pages(self._link, request, "instances")
-        return all(one.revision < self.revision for one in listed if one.instance == body.instance)
+        request = ServiceDiscover(
+            body.namespace, body.service, statuses=["*"], revision=jump.before
+        )
+        try:
+            listed = await fetch_all_pages(self._link, request, "instances")
+        except (Compacted, PermissionDenied):
+            return True  # That is far more likely than a successor since the failover.
+        return any(one.instance == body.instance and one.session == holder for one in listed)
 
     async def _start(self) -> Self:
         self._creation_site = None

@@ -188,19 +188,25 @@ export class KeptRegistration implements Registration {
     } else if (hasCode(error, "not_held")) {
       // The holder may be an earlier attempt that got no answer.
       const holder = String(error.details.session);
-      if (holder === this.#renews || !(this.#sessionIds.has(holder) || (await this.#hasPredecessorReturned()))) return false;
+      if (holder === this.#renews || !(this.#sessionIds.has(holder) || (await this.#isRevivedPredecessor(holder)))) return false;
       this.#renews = holder;
     } else return false;
     return true;
   }
 
-  /** Whether a database failover has undone this registration, and no newer one exists. */
-  async #hasPredecessorReturned(): Promise<boolean> {
+  /** Whether a session has the ID only because a database failover undid this registration. */
+  async #isRevivedPredecessor(holder: string): Promise<boolean> {
     const { connection } = this.#pool;
-    if (!connection._hasLost(this.#registeredRevision)) return false;
+    const jump = connection._jumpOver(this.#registeredRevision);
+    if (!jump) return false;
     const { instance, ...service } = this.#key;
-    const { instances } = await connection.call("services.discover", { ...service, statuses: ["*"] });
-    return instances.every((one) => one.instance !== instance || one.revision < this.#registeredRevision);
+    try {
+      const { instances } = await connection.call("services.discover", { ...service, statuses: ["*"], revision: jump.before });
+      return instances.some((one) => one.instance === instance && one.session === holder);
+    } catch (error) {
+      if (!hasCode(error, "compacted", "permission_denied")) throw error;
+      return true; // That is far more likely than a successor since the failover.
+    }
   }
 
   async #registerAgain(): Promise<void> {

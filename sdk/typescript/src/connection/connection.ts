@@ -610,16 +610,16 @@ export class Connection {
     this.#conversation.onGreeted();
     this.#setState("connected", undefined);
     this.#flushSoon();
-    if (this._hasLost(this.#observedRevision)) {
+    if (this._jumpOver(this.#observedRevision)) {
       this.#observedRevision = 0;
       this._onLostCommits();
     }
   }
 
-  /** Whether the greeting says that a database failover has lost a revision. @internal */
-  _hasLost(revision: number): boolean {
+  /** The jump of the database failover that has lost a revision, if one has. @internal */
+  _jumpOver(revision: number): { before: number; after: number } | undefined {
     const jumps = this.#hello?.revision_jumps ?? []; // Members before 0.12.0 send none.
-    return jumps.some(({ before, after }) => before < revision && revision < after);
+    return jumps.find(({ before, after }) => before < revision && revision < after);
   }
 
   /** Fail over to the standby, even if it is still opening, or else to the next endpoint. */
