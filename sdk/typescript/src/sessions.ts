@@ -163,8 +163,7 @@ export class RenewedSession implements Session {
   async loseEarly(reason: string): Promise<void> {
     if (this.#loss) return;
     this.isLostEarly = true;
-    const stopMs = this.#tickets.size ? Math.min(marginMs(this.ttlMs), STOP_MS) : 0;
-    const stopped = new Promise<void>((resolve) => after(stopMs, resolve));
+    const stopped = new Promise<void>((resolve) => after(Math.min(marginMs(this.ttlMs), STOP_MS), resolve));
     await Promise.allSettled([stopped, ...this.#end(`the session was lost: ${reason}`)]);
     await this.#sendClose();
   }
