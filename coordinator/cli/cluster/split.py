@@ -28,8 +28,8 @@ ADVICE = (
     "still has a leader, stop that member now, because each cluster grants the same locks. Then "
     "remove it from the original cluster, add it again, and start it with an empty data directory. "
     "Keep its old directory if you need the writes that it accepted. If you are restoring all "
-    "members, or recovering from a lost majority with --force-new-cluster, stop the members that "
-    "have the old data instead, and finish that procedure."
+    "members, or recovering from a lost majority, stop the members that have the old data instead, "
+    "and finish that procedure."
 )
 
 
