@@ -58,6 +58,7 @@ class World:
     closed = closing = False
     hello = SimpleNamespace(features=["one-instance", "probing"])
     reporter = SimpleNamespace(report=lambda *args, **facts: None)
+    conversation = SimpleNamespace(is_registered=True)
     policy = RetryPolicy()
     followed = 0
 
@@ -76,6 +77,9 @@ class World:
         return SimpleNamespace(
             id=self.session, alive=True, attach=id, detach=id, _in_use=nullcontext
         )
+
+    def handle_losses(self) -> None:
+        """Do nothing, because no deadline passes here."""
 
     async def call(self, request: Any) -> Any:
         await asyncio.sleep(0)

@@ -54,6 +54,7 @@ class Link:
     connected, closed, closing, leaderless = True, False, False, None
     hello = SimpleNamespace(features=[GRANTS])
     policy = RetryPolicy()
+    deferred_losses = ()
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop, self.requests, self.is_old = loop, 0, False
@@ -67,6 +68,7 @@ class Link:
         """Return the budget of a client of its own."""
         self.leader.open_session(session)
         own = SimpleNamespace(id=session, alive=True, attach=id, detach=id, _keep=list, _users=0)
+        own.reason = ""
         sessions = SimpleNamespace(bodies={}, _live=lambda ttl: own)
         parts: Any = self, sessions
         return RateLimits(parts[0], parts[1], "default").rate("api", rate, per=per, burst=burst)
