@@ -56,6 +56,7 @@ def headless() -> Iterator[Browser]:
     """Run the browser that the system has."""
     program = headless_program()
     flags = ["--no-sandbox"] if os.geteuid() == 0 else []
+    flags.append("--explicitly-allowed-ports=10080")  # Chromium blocks it, but a test may draw it.
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=flags)
         try:

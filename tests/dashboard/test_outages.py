@@ -129,8 +129,10 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
             tab.page.clock.run_for(3_000)
             while len(heard) == known:
                 tab.page.wait_for_timeout(10)
+        # On a busy machine, the page may have reconnected, and then asks again.
+        while members[-1] not in held:
+            tab.page.wait_for_timeout(10)
         holds = False
-        # On a busy machine, the page may have reconnected and asked again.
         (question,) = held[members[-1]]
         members[-1].send(question)
         client.topics.publish("afterwards", b"1")

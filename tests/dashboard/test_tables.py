@@ -72,7 +72,7 @@ def test_an_age_sorts_oldest_first_and_a_row_opens_its_page(
             tab.content.get_by_role("button", name="Held for").click()
             expect(names).to_have_text(["older", "newer"])
             expect(tab.content.locator("[aria-sort='descending']")).to_have_text("Held for")
-        tab.content.locator("td[data-label='Waiting']").first.click()
+        tab.content.locator("td[data-label='Fencing token']").first.click()
         expect(tab.page).to_have_url(re.compile("#/locks/older$"))
         tab.content.get_by_role("link", name="← Locks").click()
         names.filter(has_text="older").press("Enter")
