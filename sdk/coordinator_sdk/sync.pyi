@@ -810,7 +810,11 @@ class Registration:
         """
     @property
     def state(self) -> str:
-        """``new``, ``registered``, ``lost``, ``deregistered``, ``replaced`` or ``removed``."""
+        """``new``, ``registered``, ``lost``, ``deregistered``, ``replaced`` or ``removed``.
+
+        While it is ``lost``, it is registering again. It is ``replaced`` if another process has its
+        id, and ``removed`` if another client has deregistered it.
+        """
     @property
     def status(self) -> str:
         """The status according to this process and its health check, regardless of operators."""
