@@ -35,8 +35,6 @@ def disks(tmp_path: Path) -> Iterator[Disks]:
             client.auth.init("secret")
         with Client(members[-1].url, auth=Password("root", "secret")):
             pass  # The first login creates the key that signs tokens.
-        for member in members:
-            member.wait_until_ready(START_SECONDS)  # Its disk must not hang before it has all that.
         yield {member: disks[member] for member in members}
     finally:
         cluster.kill()
