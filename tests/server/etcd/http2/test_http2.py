@@ -529,14 +529,14 @@ async def test_a_client_that_never_reads_is_disconnected(hasty: Running) -> None
 @pytest.mark.parametrize("size", [10, 400_000])
 async def test_a_watch_gets_its_events_while_reads_keep_the_connection_full(member, grpc, size):
     """Large events also make the watch lag, so that it must catch up beside the reads."""
-    await grpc.call(PUT, key=b"large", value=b"x" * 1_000_000)
+    await grpc.call(PUT, key=b"large", value=b"x" * 400_000)
     async with connected(member.port, greets=False) as reader, asyncio.timeout(30):
         reader.start({frames.INITIAL_WINDOW_SIZE: 65_535})
         reader.writer.write(frames.window_update(0, 1 << 24))
         watch = reader.stream(WATCH)
         watch.send(create_request={"key": b"beside-reads"})
         assert (await watch.receive()).created
-        for _ in range(6):
+        for _ in range(15):
             reader.write(reader.open(RANGE), METHODS[RANGE].request(key=b"large"), last=True)
         await works(reader)
         values = [b"%d" % number * size for number in range(4)]
@@ -585,8 +585,8 @@ async def test_small_answers_do_not_hide_that_a_client_has_stalled(hasty):
     async with connected(hasty.port, greets=False) as stalled:
         stalled.start({frames.INITIAL_WINDOW_SIZE: 1000})
         stalled.writer.write(frames.window_update(0, 1 << 24))
-        await stalled.call(PUT, key=b"unread", value=b"x" * 1_000_000)
-        for _ in range(3):
+        await stalled.call(PUT, key=b"unread", value=b"x" * 400_000)
+        for _ in range(8):
             stalled.write(stalled.open(RANGE), METHODS[RANGE].request(key=b"unread"), last=True)
         pings = 0
         while frame := await stalled.frame(0):
