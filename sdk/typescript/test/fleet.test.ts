@@ -524,6 +524,28 @@ test("a long search for a leader costs each member one handshake", async (t) => 
   assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 1], [0, 0, 1]]);
 });
 
+test("a client without a login stays at a leaderless member until another one accepts it", async (t) => {
+  const { members, pass, open, count, setLeaderless } = simulate(t);
+  setLeaderless([members[0]], true);
+  for (const member of members.slice(1)) member.refusals = { hello: "unauthenticated" };
+  open({ spread: "none" });
+  await pass(30_000);
+  assert.deepEqual([members[0].handshakes, count("clients")], [1, [1, 0, 0]]);
+  members[2].refusals = {}; // The page has got a cookie.
+  await pass(6000);
+  assert.deepEqual(count("clients"), [0, 0, 1]);
+});
+
+test("a client with a password leaves a leaderless member for one that asks for a login", async (t) => {
+  const { members, pass, open, setLeaderless } = simulate(t);
+  setLeaderless([members[0]], true);
+  members[1].refusals = { hello: "unauthenticated" };
+  members[2].kill();
+  open({ spread: "none", user: "app", password: "secret" });
+  await pass(2000);
+  assert.ok(members[1].served.includes("auth.login"));
+});
+
 for (const [title, given] of [["two of three endpoints stay dead", 3], ["its only given endpoint is a load balancer", 1]] as const) {
   test(`a registration waits for its cluster, and then moves to a new one, when ${title}`, async (t) => {
     const { members, urls, pass, register } = simulate(t);

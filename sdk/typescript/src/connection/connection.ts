@@ -152,6 +152,7 @@ export class Connection {
       open: (endpoint) => this.#openLine(endpoint),
       cluster: () => this.#cluster,
       token: () => this.#authentication.token,
+      canLogIn: () => this.#authentication.hasCredentials,
       mayMove: () => this.#conversation.mayMove,
       moveTo: (endpoint) => this.#moveTo(endpoint),
       suspect: () => this.#suspect(),

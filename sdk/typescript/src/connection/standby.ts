@@ -47,6 +47,8 @@ interface Host {
   cluster(): string;
   /** The cached token. Nothing else is presented, so that a standby never causes a failed login. */
   token(): string | undefined;
+  /** Whether the client has a token or a password. A cookie or a certificate is part of every handshake. */
+  canLogIn(): boolean;
   /** Whether the client can change its member without losing an item of a stream. */
   mayMove(): boolean;
   moveTo(endpoint: string): void;
@@ -258,9 +260,10 @@ export class Standby {
     } catch (error) {
       if (!isOurs() || hasCode(error, "no_leader")) return false;
       line.close();
-      // The client can still log in there, and a member without room for standbys may have room for it.
+      // A member that refuses the standby may still accept the client: after a login, or within another limit.
+      const needsLogin = hasCode(error, "unauthenticated") && this.#host.canLogIn();
       const isFull = hasCode(error, "exhausted") && error.details.limit !== "connections";
-      if (!isFull && !hasCode(error, "unauthenticated")) return false;
+      if (!needsLogin && !isFull) return false;
     }
     return !line.header?.leaderless_ms;
   }
