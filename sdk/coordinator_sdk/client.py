@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Literal, Self, TypeVar
 from ._base.argument_errors import shows_usage
 from ._base.arguments import check_seconds, to_seconds, warn_of_override
 from ._base.unused_warnings import AsyncOnly, ExplainsAttributes, warn_if_unused
-from ._connection.connection import ClusterConnection
+from ._connection.connection import ClusterConnection, now
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import EventReporter
 from ._connection.identity import CredentialProvider
@@ -309,7 +309,8 @@ class Client(AsyncOnly, ExplainsAttributes):
         Workers stop accepting work. Running handlers, scheduled runs and jobs may finish within the
         grace period, and can use the client meanwhile; then they are cancelled. If a handler calls
         this method, the client does not wait for that handler. The remaining shutdown takes at most
-        about a second.
+        about a second. Just after a database failover has cost the client its locks, it also waits
+        up to 5 seconds for their holders to stop.
 
         Args:
             grace: The grace period in seconds; by default the client's.
@@ -328,6 +329,10 @@ class Client(AsyncOnly, ExplainsAttributes):
         # The workers of an earlier event loop have ended with it.
         if not self._link.is_elsewhere():
             await self._link.workers.drain_for_close(grace)
+            # Closing releases the locks, although a canceled holder's thread may still be running.
+            remaining = self._link.renewals.holders_stop_by - now()
+            if remaining > 0:
+                await asyncio.sleep(remaining)
 
     async def _stop_taking_work(self, grace: float | None) -> None:
         """Stop all workers and return their messages; the sessions stay open."""

@@ -223,9 +223,12 @@ class Session:
 
     def _time_to_stop(self) -> asyncio.Future[None]:
         """Return a future for the time that holders would have had to stop before an expiry."""
+        seconds = min(margin(self.ttl), LEAVE_SECONDS)
+        renewals = self._link.renewals
+        renewals.holders_stop_by = max(renewals.holders_stop_by, now() + seconds)
         loop = self._link.own_loop
         elapsed: asyncio.Future[None] = loop.create_future()
-        loop.call_later(min(margin(self.ttl), LEAVE_SECONDS), elapsed.set_result, None)
+        loop.call_later(seconds, elapsed.set_result, None)
         return elapsed
 
     def _report_loss(self, lost: list[str]) -> None:

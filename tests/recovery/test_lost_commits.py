@@ -83,7 +83,7 @@ async def grant(scene):
 
 
 async def write_that_a_holder_saw(scene):
-    """Its lock has survived, and passes on only once it has had time to stop, or has closed."""
+    """Its lock has survived, and passes on only once it has had time to stop."""
     lock = await scene.client.locks.lock("prices", ttl=TTL).acquire()
     token = lock.token
 
@@ -97,6 +97,22 @@ async def write_that_a_holder_saw(scene):
     holder, _ = await asyncio.gather(holder_after_the_loss(), scene.fail_over())
     assert holder.token == token
     await scene.client.close()
+    await scene.lock_is_free()
+
+
+async def write_that_a_closing_holder_saw(scene):
+    """The loss ends the client's block too, while the holder's work is still stopping."""
+    lock = await scene.client.locks.lock("prices", ttl=TTL).acquire()
+
+    async def close_after_the_loss():
+        await lock.lost.wait()
+        last_step = asyncio.create_task(asyncio.sleep(1))
+        await scene.client.close()
+        assert last_step.done()
+
+    await scene.stop_replication()
+    await scene.client.kv.put("unrelated", b"")
+    await asyncio.gather(close_after_the_loss(), scene.fail_over())
     await scene.lock_is_free()
 
 
@@ -314,6 +330,7 @@ NIGHTLY = [
     last_message_with_a_filter,
     last_message_of_coordctl,
     write_that_a_holder_saw,
+    write_that_a_closing_holder_saw,
     write_that_the_client_never_saw,
 ]
 

@@ -121,12 +121,15 @@ class LeaseRenewals:
         renewed_at: When the last acknowledged renewal was sent.
         migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
             session, or whose holders are stopping. They cap the pause between connection attempts.
+        holders_stop_by: When the holders on sessions that a database failover has cost have had
+            their time to stop. The client does not close before then.
     """
 
     def __init__(self) -> None:
         self.is_failing: bool = False
         self.renewed_at: float = 0.0
         self.migrating_ttls: dict[int, float] = {}
+        self.holders_stop_by: float = 0.0
         self.by_lease: dict[int, Renewal] = {}
         self._connected = True
 
