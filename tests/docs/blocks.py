@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -60,7 +60,10 @@ def own_ports(ports: Iterable[int]) -> Iterator[None]:
     with ExitStack() as stack:
         for port in ports:
             path = Path(tempfile.gettempdir(), f"coordinator-page-{port}")
-            fcntl.flock(stack.enter_context(path.open("a")), fcntl.LOCK_EX)
+            # Another user's run may have left the file, and a lock needs only read access.
+            with suppress(FileExistsError):
+                path.touch(exist_ok=False)
+            fcntl.flock(stack.enter_context(path.open()), fcntl.LOCK_EX)
         need_free(ports)
         yield
 
