@@ -310,7 +310,7 @@ class Client(AsyncOnly, ExplainsAttributes):
         grace period, and can use the client meanwhile; then they are cancelled. If a handler calls
         this method, the client does not wait for that handler. The remaining shutdown takes at most
         about a second. Just after a database failover has cost the client its locks, it also waits
-        up to 5 seconds for their holders to stop.
+        up to a tenth of the TTL for their holders to stop.
 
         Args:
             grace: The grace period in seconds; by default the client's.

@@ -214,16 +214,17 @@ class Session:
         if not self.is_ended:  # The cluster may still have the session; closing frees its grants.
             self._moving = [move for move in moves if asyncio.isfuture(move)]
             if renewal.reason == LOST_COMMITS:
-                self._moving.append(self._time_to_stop())
+                has_grants = None in moves  # Unlike instances, grants do not move.
+                self._moving.append(self._time_to_stop(has_grants))
             if self._moving:
                 self._link.renewals.migrating_ttls[self.id] = self.ttl
             for move in self._moving:
                 move.add_done_callback(self._close_if_moved)
             self._close_if_moved()
 
-    def _time_to_stop(self) -> asyncio.Future[None]:
+    def _time_to_stop(self, has_grants: bool) -> asyncio.Future[None]:
         """Return a future for the time that holders would have had to stop before an expiry."""
-        seconds = min(margin(self.ttl), LEAVE_SECONDS)
+        seconds = margin(self.ttl) if has_grants else min(margin(self.ttl), LEAVE_SECONDS)
         renewals = self._link.renewals
         renewals.holders_stop_by = max(renewals.holders_stop_by, now() + seconds)
         loop = self._link.own_loop

@@ -23,6 +23,8 @@ from tests.support.waiting import PATIENCE_SECONDS, poll, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 TTL = 600
+HOLDER_TTL = 120
+"""A client that loses a held lock waits for a tenth of this."""
 HEADERS = {"region": "eu"}
 
 
@@ -72,9 +74,9 @@ async def read(messages):
 
 
 async def grant(scene):
-    session = await scene.client.sessions.shared(TTL)
+    session = await scene.client.sessions.shared(HOLDER_TTL)
     await scene.stop_replication()
-    lock = scene.client.locks.lock("prices", ttl=TTL)
+    lock = scene.client.locks.lock("prices", ttl=HOLDER_TTL)
     await lock.acquire()
     await scene.fail_over()
     await until(lambda: not lock.held, interval=0.05, deadline=PATIENCE_SECONDS)
@@ -84,7 +86,7 @@ async def grant(scene):
 
 async def write_that_a_holder_saw(scene):
     """Its lock has survived, and passes on only once it has had time to stop."""
-    lock = await scene.client.locks.lock("prices", ttl=TTL).acquire()
+    lock = await scene.client.locks.lock("prices", ttl=HOLDER_TTL).acquire()
     token = lock.token
 
     async def holder_after_the_loss():
@@ -102,11 +104,11 @@ async def write_that_a_holder_saw(scene):
 
 async def write_that_a_closing_holder_saw(scene):
     """The loss ends the client's block too, while the holder's work is still stopping."""
-    lock = await scene.client.locks.lock("prices", ttl=TTL).acquire()
+    lock = await scene.client.locks.lock("prices", ttl=HOLDER_TTL).acquire()
 
     async def close_after_the_loss():
         await lock.lost.wait()
-        last_step = asyncio.create_task(asyncio.sleep(1))
+        last_step = asyncio.create_task(asyncio.sleep(HOLDER_TTL / 15))
         await scene.client.close()
         assert last_step.done()
 

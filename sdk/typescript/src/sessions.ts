@@ -163,9 +163,11 @@ export class RenewedSession implements Session {
   async loseEarly(reason: string): Promise<void> {
     if (this.#loss) return;
     this.isLostEarly = true;
-    const stopped = new Promise<void>((resolve) => after(Math.min(marginMs(this.ttlMs), STOP_MS), resolve));
-    await Promise.allSettled([stopped, ...this.#end(`the session was lost: ${reason}`)]);
-    await this.#sendClose();
+    const stopMs = this.#tickets.size ? marginMs(this.ttlMs) : Math.min(marginMs(this.ttlMs), STOP_MS);
+    const stopped = new Promise<void>((resolve) => after(stopMs, resolve));
+    const moves = this.#end(`the session was lost: ${reason}`);
+    const closed = Promise.allSettled([stopped, ...moves]).then(() => this.#sendClose());
+    await within(stopMs + LEAVE_MS, closed);
   }
 
   /** Stop the tickets, and accept no more. If callbacks are running, return a bounded wait for them. */
@@ -301,7 +303,8 @@ export class SessionPool {
     // A session may now hold what the program has released, or lack what it has acquired.
     this.connection._onLostCommits = () => {
       const reason = "a database failover has lost changes that this client had seen";
-      this.#earlyLosses = within(STOP_MS + LEAVE_MS, Promise.all([...this.#live].map((session) => session.loseEarly(reason))));
+      const closings = [...this.#live].map((session) => session.loseEarly(reason));
+      this.#earlyLosses = Promise.all([this.#earlyLosses, ...closings]);
     };
   }
 

@@ -347,6 +347,24 @@ test("while no member has a leader, a client keeps its connection and asks its b
   assert.equal(members[2].sockets.size, 1);
 });
 
+test("after lost commits, a holder gets a tenth of its TTL to stop, even if its client closes", async (t) => {
+  const { members, urls, pass } = simulate(t);
+  const [member] = members;
+  member.ttlMs = 120_000;
+  const client = await connect({ endpoints: urls.slice(0, 1), connectTimeoutMs: 0 });
+  const work = Promise.withResolvers<void>();
+  const held = client.locks.request("free", { ttlMs: member.ttlMs }, () => work.promise).catch(() => undefined);
+  await pass(500);
+  client.connection._onLostCommits();
+  const closed = client.close();
+  const releases = () => member.served.filter((op) => ["sessions.close", "locks.release"].includes(op));
+  await pass(11_500);
+  const early = releases();
+  work.resolve();
+  await Promise.all([held, closed, pass(1000)]);
+  assert.deepEqual([early, releases()], [[], ["sessions.close"]]);
+});
+
 const ENDINGS: Record<string, (client: Client) => Promise<unknown>> = {
   "locks.release": ({ locks }) => locks.request("free", () => {}),
   "locks.cancel": ({ locks }) => assert.rejects(locks.request("taken", { timeoutMs: 100 }, () => {})),
