@@ -309,8 +309,8 @@ class Client(AsyncOnly, ExplainsAttributes):
         Workers stop accepting work. Running handlers, scheduled runs and jobs may finish within the
         grace period, and can use the client meanwhile; then they are cancelled. If a handler calls
         this method, the client does not wait for that handler. The remaining shutdown takes at most
-        about a second. Just after a database failover has cost the client its locks, it also waits
-        up to a tenth of the TTL for their holders to stop.
+        about a second. Just after a database failover has cost the client its locks, their holders
+        also get up to a tenth of the TTL to stop, within the grace period.
 
         Args:
             grace: The grace period in seconds; by default the client's.
@@ -328,9 +328,10 @@ class Client(AsyncOnly, ExplainsAttributes):
     async def _drain_for_close(self, grace: float | None) -> None:
         # The workers of an earlier event loop have ended with it.
         if not self._link.is_elsewhere():
+            deadline = now() + (self._grace if grace is None else grace)
             await self._link.workers.drain_for_close(grace)
             # Closing releases the locks, although a canceled holder's thread may still be running.
-            remaining = self._link.renewals.holders_stop_by - now()
+            remaining = min(self._link.renewals.holders_stop_by, deadline) - now()
             if remaining > 0:
                 await asyncio.sleep(remaining)
 

@@ -118,6 +118,17 @@ async def write_that_a_closing_holder_saw(scene):
     await scene.lock_is_free()
 
 
+async def write_that_an_exiting_holder_saw(scene):
+    """Without a grace period, as at the exit of a process, closing frees the lock at once."""
+    lock = await scene.client.locks.lock("prices", ttl=10 * TTL).acquire()
+    await scene.stop_replication()
+    await scene.client.kv.put("unrelated", b"")
+    await scene.fail_over()
+    await lock.lost.wait()
+    await scene.client.close(grace=0)
+    await scene.lock_is_free()
+
+
 async def release(scene):
     async with scene.client.locks.lock("prices", ttl=TTL):
         await scene.stop_replication()
@@ -333,6 +344,7 @@ NIGHTLY = [
     last_message_of_coordctl,
     write_that_a_holder_saw,
     write_that_a_closing_holder_saw,
+    write_that_an_exiting_holder_saw,
     write_that_the_client_never_saw,
 ]
 

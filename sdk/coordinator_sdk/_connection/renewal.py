@@ -122,7 +122,7 @@ class LeaseRenewals:
         migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
             session, or whose holders are stopping. They cap the pause between connection attempts.
         holders_stop_by: When the holders on sessions that a database failover has cost have had
-            their time to stop. The client does not close before then.
+            their time to stop. A closing client waits for that, within its grace period.
     """
 
     def __init__(self) -> None:

@@ -160,14 +160,15 @@ export class RenewedSession implements Session {
   }
 
   /** Like `lose`, but first give its holders the time to stop that they would have had before an expiry. */
-  async loseEarly(reason: string): Promise<void> {
+  async loseEarly(reason: string, closing: AbortSignal): Promise<void> {
     if (this.#loss) return;
     this.isLostEarly = true;
-    const stopMs = this.#tickets.size ? marginMs(this.ttlMs) : Math.min(marginMs(this.ttlMs), STOP_MS);
-    const stopped = new Promise<void>((resolve) => after(stopMs, resolve));
-    const moves = this.#end(`the session was lost: ${reason}`);
-    const closed = Promise.allSettled([stopped, ...moves]).then(() => this.#sendClose());
-    await within(stopMs + LEAVE_MS, closed);
+    const margin = marginMs(this.ttlMs);
+    const waits = [new Promise<void>((resolve) => after(Math.min(margin, STOP_MS), resolve))];
+    // A closing client never gives its callbacks more than `STOP_MS`.
+    if (this.#tickets.size) waits.push(sleep(margin, closing));
+    await Promise.allSettled([...waits, ...this.#end(`the session was lost: ${reason}`)]);
+    await this.#sendClose();
   }
 
   /** Stop the tickets, and accept no more. If callbacks are running, return a bounded wait for them. */
@@ -303,7 +304,7 @@ export class SessionPool {
     // A session may now hold what the program has released, or lack what it has acquired.
     this.connection._onLostCommits = () => {
       const reason = "a database failover has lost changes that this client had seen";
-      const closings = [...this.#live].map((session) => session.loseEarly(reason));
+      const closings = [...this.#live].map((session) => session.loseEarly(reason, this.closing));
       this.#earlyLosses = Promise.all([this.#earlyLosses, ...closings]);
     };
   }
@@ -384,7 +385,8 @@ export class SessionPool {
     // A callback may use any of the sessions.
     await Promise.all([...this.#live].map((session) => session.stopTickets(error)));
     const closed = Promise.all([...this.#live].map((session) => session.close()));
-    await Promise.all([within(waitMs, closed), this.#earlyLosses, this.#successor?.close(waitMs)]);
+    const closedEarly = this.#earlyLosses && within(STOP_MS + LEAVE_MS, this.#earlyLosses);
+    await Promise.all([within(waitMs, closed), closedEarly, this.#successor?.close(waitMs)]);
     this.connection.close();
   }
 }

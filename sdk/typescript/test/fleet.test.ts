@@ -347,23 +347,27 @@ test("while no member has a leader, a client keeps its connection and asks its b
   assert.equal(members[2].sockets.size, 1);
 });
 
-test("after lost commits, a holder gets a tenth of its TTL to stop, even if its client closes", async (t) => {
-  const { members, urls, pass } = simulate(t);
-  const [member] = members;
-  member.ttlMs = 120_000;
-  const client = await connect({ endpoints: urls.slice(0, 1), connectTimeoutMs: 0 });
-  const work = Promise.withResolvers<void>();
-  const held = client.locks.request("free", { ttlMs: member.ttlMs }, () => work.promise).catch(() => undefined);
-  await pass(500);
-  client.connection._onLostCommits();
-  const closed = client.close();
-  const releases = () => member.served.filter((op) => ["sessions.close", "locks.release"].includes(op));
-  await pass(11_500);
-  const early = releases();
-  work.resolve();
-  await Promise.all([held, closed, pass(1000)]);
-  assert.deepEqual([early, releases()], [[], ["sessions.close"]]);
-});
+for (const [state, stopMs] of [["open", 12_000], ["closing", 5000]] as const) {
+  test(`after lost commits, a holder gets ${stopMs} ms to stop while its client is ${state}`, async (t) => {
+    const { members, urls, pass } = simulate(t);
+    const [member] = members;
+    const client = await connect({ endpoints: urls.slice(0, 1), connectTimeoutMs: 0 });
+    member.ttlMs = 120_000;
+    const work = Promise.withResolvers<void>();
+    const held = client.locks.request("free", { ttlMs: member.ttlMs }, () => work.promise).catch(() => undefined);
+    await pass(500);
+    client.connection._onLostCommits();
+    const closed = state === "closing" && client.close();
+    const releases = () => member.served.filter((op) => ["sessions.close", "locks.release"].includes(op));
+    await pass(stopMs - 500);
+    const early = releases();
+    await pass(1000);
+    const late = releases();
+    work.resolve();
+    await Promise.all([held, closed, client.close(), pass(500)]);
+    assert.deepEqual([early, late], [[], ["sessions.close"]]);
+  });
+}
 
 const ENDINGS: Record<string, (client: Client) => Promise<unknown>> = {
   "locks.release": ({ locks }) => locks.request("free", () => {}),
