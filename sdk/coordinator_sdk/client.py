@@ -328,10 +328,12 @@ class Client(AsyncOnly, ExplainsAttributes):
     async def _drain_for_close(self, grace: float | None) -> None:
         # The workers of an earlier event loop have ended with it.
         if not self._link.is_elsewhere():
-            deadline = now() + (self._grace if grace is None else grace)
+            began = now()
             await self._link.workers.drain_for_close(grace)
             # Closing releases the locks, although a canceled holder's thread may still be running.
-            remaining = min(self._link.renewals.holders_stop_by, deadline) - now()
+            stop_by = self._link.renewals.holders_stop_by
+            limit = self._grace if grace is None else grace
+            remaining = (stop_by if limit is None else min(stop_by, began + limit)) - now()
             if remaining > 0:
                 await asyncio.sleep(remaining)
 
