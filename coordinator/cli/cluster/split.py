@@ -29,7 +29,8 @@ ADVICE = (
     "remove it from the original cluster, add it again, and start it with an empty data directory. "
     "Keep its old directory if you need the writes that it accepted. If you are restoring all "
     "members, or recovering from a lost majority, stop the members that have the old data instead, "
-    "and finish that procedure."
+    "and finish that procedure. With a shared log, no member needs to be removed or added: give "
+    "all replicas the same database, and the same --postgres-schema or --etcd-prefix."
 )
 
 
