@@ -332,7 +332,7 @@ class Client(AsyncOnly, ExplainsAttributes):
             await self._link.workers.drain_for_close(grace)
             # Closing releases the locks, although a canceled holder's thread may still be running.
             stop_by = self._link.renewals.holders_stop_by
-            limit = self._grace if grace is None else grace
+            limit = self._link.workers.grace if grace is None else grace
             remaining = (stop_by if limit is None else min(stop_by, began + limit)) - now()
             if remaining > 0:
                 await asyncio.sleep(remaining)

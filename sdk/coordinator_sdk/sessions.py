@@ -154,7 +154,10 @@ class Session:
         # Imported late, because a program that only reads keys loads this module too.
         from ._parts.release_retry import release_in_background
 
-        release_in_background(self._link, SessionClose(self.id))
+        def forget() -> None:  # Until then, a client that closes must close this session too.
+            self._link.renewals.migrating_ttls.pop(self.id, None)
+
+        release_in_background(self._link, SessionClose(self.id), on_end=forget)
 
     def _close_in_background(self) -> None:
         """Like `close`, without waiting for the answer."""
@@ -247,7 +250,6 @@ class Session:
         Closing it earlier would make a live instance disappear for a moment.
         """
         if all(move.done() for move in self._moving):
-            self._link.renewals.migrating_ttls.pop(self.id, None)
             self._send_close()
 
     async def __aenter__(self) -> Session:
