@@ -14,6 +14,7 @@ import pytest
 
 from coordinator_sdk import Client, sync
 from coordinator_sdk.errors import Compacted, TopicTruncated
+from coordinator_sdk.web import coordinated
 from tests.agent.process import AgentProcess
 from tests.engines.postgres.servers import administer
 from tests.recovery.databases import deployed
@@ -54,8 +55,8 @@ class Scene:
         for payload in payloads:
             await self.other.topics.publish("orders.eu", payload, headers=HEADERS)
 
-    async def lock_is_free(self):
-        async with self.other.locks.lock("prices", timeout=PATIENCE_SECONDS):
+    async def lock_is_free(self, name="prices"):
+        async with self.other.locks.lock(name, timeout=PATIENCE_SECONDS):
             pass
 
     async def lists(self, *ports):
@@ -102,19 +103,40 @@ async def write_that_a_holder_saw(scene):
     await scene.lock_is_free()
 
 
-async def write_that_a_closing_holder_saw(scene):
-    """The loss ends the client's block too, while the holder's work is still stopping."""
-    lock = await scene.client.locks.lock("prices", ttl=HOLDER_TTL).acquire()
+async def write_that_closing_holders_saw(scene):
+    """The loss ends the client's block too, while the holder's work is still stopping.
 
-    async def close_after_the_loss():
+    There are several clients, because a client's close races with that of its lost session.
+    """
+    clients = [await scene.enter(Client(scene.url, timeout=None)) for _ in range(8)]
+    locks = [
+        await client.locks.lock(f"shard-{number}", ttl=HOLDER_TTL).acquire()
+        for number, client in enumerate(clients)
+    ]
+
+    async def close_after_the_loss(client, lock):
         await lock.lost.wait()
         last_step = asyncio.create_task(asyncio.sleep(HOLDER_TTL / 15))
-        await scene.client.close()
+        await client.close()
         assert last_step.done()
+        await scene.lock_is_free(lock.name)
 
     await scene.stop_replication()
-    await scene.client.kv.put("unrelated", b"")
-    await asyncio.gather(close_after_the_loss(), scene.fail_over())
+    for client in clients:
+        await client.kv.put("unrelated", b"")
+    await asyncio.gather(*map(close_after_the_loss, clients, locks), scene.fail_over())
+
+
+async def write_that_a_web_application_saw(scene):
+    """Its own grace period limits the wait for its holders, not that of its client."""
+    client = partial(Client, scene.url, timeout=None, grace=TTL)
+    lifespan = coordinated(service="shop", port=1, drain=0, grace=0.1, client=client)
+    async with lifespan():
+        lock = await lifespan.client.locks.lock("prices", ttl=10 * TTL).acquire()
+        await scene.stop_replication()
+        await lifespan.client.kv.put("unrelated", b"")
+        await scene.fail_over()
+        await lock.lost.wait()
     await scene.lock_is_free()
 
 
@@ -343,7 +365,8 @@ NIGHTLY = [
     last_message_with_a_filter,
     last_message_of_coordctl,
     write_that_a_holder_saw,
-    write_that_a_closing_holder_saw,
+    write_that_a_web_application_saw,
+    write_that_closing_holders_saw,
     write_that_an_exiting_holder_saw,
     write_that_the_client_never_saw,
 ]

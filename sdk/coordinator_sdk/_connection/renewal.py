@@ -120,7 +120,8 @@ class LeaseRenewals:
         is_failing: Whether the last renewal on this connection failed.
         renewed_at: When the last acknowledged renewal was sent.
         migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
-            session, or whose holders are stopping. They cap the pause between connection attempts.
+            session, or whose holders are stopping. Each stays until its close is confirmed. They
+            cap the pause between connection attempts, and a closing client closes them too.
         holders_stop_by: When the holders on sessions that a database failover has cost have had
             their time to stop. A closing client waits for that, within its grace period.
     """
