@@ -123,7 +123,7 @@ def run_uvicorn() -> None:
             yield
 
     port, make = free_port(), partial(Client, URL, namespace=NAMESPACE)
-    orders = coordinated(service="orders", port=port, drain=0.01, client=make)
+    orders = coordinated(service="orders", port=port, drain=3, client=make)
     uvicorn.run(Starlette(lifespan=lifespan), port=port, log_level="error")
 
 
