@@ -183,8 +183,12 @@ async def test_a_standby_is_pinged_in_every_other_interval(member: Running) -> N
 
 
 @in_module_loop
-async def test_a_slow_client_is_closed_only_if_it_does_not_catch_up(member: Running) -> None:
+async def test_a_slow_client_is_closed_only_if_it_does_not_catch_up(
+    member: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A long backlog fills the buffer again at once, so every interval ends with a full one."""
+    # A delayed TCP acknowledgment of the greeting would count as reading.
+    monkeypatch.setattr("coordinator.server.websocket.output.lag_of", lambda transport: 0)
     async with member.web_socket() as socket:
         connection = served(member, socket)
         intervals = math.ceil(connection.limits.silence_s / connection.limits.ping_s)
