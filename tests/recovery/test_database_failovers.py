@@ -8,8 +8,9 @@ from tests.recovery.application import Application
 from tests.recovery.databases import deployed
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
-LASTING, BRIEF = 600, 5
-"""TTLs. A lasting session outlives the test, so its expiry cannot free a lock."""
+LASTING, BRIEF = 300, 5
+"""TTLs. A lasting session outlives the test, so its expiry cannot free a lock. After lost
+commits, its holders get a tenth of the TTL to stop, which must be less than the checker waits."""
 
 
 async def work_unreplicated(deployment, application):
