@@ -9,6 +9,7 @@ from coordinator_sdk._connection.connect_timeouts import ATTEMPT_SECONDS_MAX
 from coordinator_sdk._connection.tls import ATTEMPTS_AT_ONCE
 from tests.bench.subscribers import clients as subscribers
 from tests.drill.fleet.commands import client_processes
+from tests.support.listeners import listening
 from tests.support.production import certificate
 
 
@@ -17,11 +18,14 @@ from tests.support.production import certificate
 async def test_the_clients_of_a_fleet_share_no_handshake_limit():
     """A server that answers nothing gets more handshakes than the SDK allows one process."""
     size = 4 * ATTEMPTS_AT_ONCE
-    accepted = asyncio.Queue()
+    accepted = asyncio.Semaphore(0)
+
+    async def stay_silent(reader, writer):
+        accepted.release()
+        await reader.read()
+
     async with contextlib.AsyncExitStack() as stack:
-        server = await asyncio.start_server(lambda _, one: accepted.put_nowait(one), "127.0.0.1", 0)
-        stack.callback(server.close)
-        port = server.sockets[0].getsockname()[1]
+        port = await stack.enter_async_context(listening(stay_silent))
         settings = {"system": "ours", "ports": [port], "ca": certificate("ca")}
         processes = client_processes(subscribers.__name__, size, settings)
         fleet = await stack.enter_async_context(processes)
@@ -31,4 +35,4 @@ async def test_the_clients_of_a_fleet_share_no_handshake_limit():
         async with asyncio.timeout(ATTEMPT_SECONDS_MAX - 1):
             stack.callback(asyncio.create_task(fleet.join(size)).cancel)
             for _ in range(size):
-                stack.callback((await accepted.get()).close)
+                await accepted.acquire()
