@@ -103,6 +103,9 @@ async def _measure(member: Running, kind: str) -> None:
     finally:
         tracemalloc.stop()
         gc.enable()
+        # `_snapshot` has also unfrozen the collected tests, which would slow down later passes.
+        gc.collect()
+        gc.freeze()
         program.kill()
         await program.wait()
     growth = [each for each in growth if each.traceback[0].filename != tracemalloc.__file__]
