@@ -76,7 +76,8 @@ LEASES = (
     Row("get leased", r""),
 )
 CLUSTER = (
-    Row("member list", r"([0-9a-f]{15,16}), started, .*, false\n", notes="MEMBER"),
+    # Unlike the ID of a lease, that of a member is printed without leading zeros.
+    Row("member list", r"([0-9a-f]{1,16}), started, .*, false\n", notes="MEMBER"),
     Row("endpoint health", r".* is healthy: .*"),
     Row("endpoint status", r".*, .*, true, false, .*\n"),
     Row("endpoint hashkv", r".*, \d+\n"),
