@@ -12,10 +12,11 @@ from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.node.peers.outbox import Outbox
 from coordinator.wire.peer import ChainAt
 from coordinator_sdk.errors import Unavailable
-from coordinator_sdk.protocol.cluster import MemberRemove
+from coordinator_sdk.protocol.cluster import MemberAdd, MemberRemove
 from coordinator_sdk.protocol.kv import Put, Watch
 from tests.node.faults.divergence import compared, healed, spoil, write
-from tests.support.virtual import VirtualCluster, play
+from tests.simulation.administration import member_of
+from tests.support.virtual import LIMIT_SECONDS, VirtualCluster, play
 
 pytestmark = pytest.mark.medium
 
@@ -149,6 +150,43 @@ def test_a_damaged_member_is_rebuilt_after_another_voter_was_removed():
         assert host.node.machine.chain == members.leader().machine.chain
 
     play(scene, size=4)
+
+
+def test_a_damaged_member_can_be_replaced_after_too_many_voters_were_removed():
+    """Its state lists four other voters, so the remaining two cannot confirm the right state."""
+
+    async def scene(members: VirtualCluster) -> None:
+        await write(members)
+        await compared(members)
+        host, *leaving, _ = [host for host in members.hosts if not host.is_leading]
+
+        async def remove(member) -> None:
+            member.is_leaving = True
+            await members.leader().execute(MemberRemove(member_of(member)))
+            member.kill()
+            member.is_removed = True
+
+        await host.stop()
+        for member in leaving:
+            await remove(member)
+        rows = host.disk.database.rows.versions
+        host.disk.database.corrupt(max(place for place, row in rows.items() if row[3] == b"key1"))
+        host.boot()
+        await write(members)
+        await asyncio.sleep(LIMIT_SECONDS)  # The time is virtual.
+        assert not host.is_serving
+        await write(members)
+
+        await remove(host)
+        new = members.cluster.add_host()
+        urls = list(new.config.initial_advertise_peer_urls)
+        await members.leader().execute(MemberAdd(urls, new.name, member=member_of(new)))
+        new.is_removed = False
+        new.boot()
+        await members.until(lambda: new.is_serving)
+        await healed(members, new.node)
+
+    play(scene, size=5)
 
 
 def test_two_equally_diverged_members_of_five_are_rebuilt():
