@@ -36,6 +36,12 @@ def test_a_state_may_be_damaged_just_after_the_deciding_vote():
     assert violations_of(29982356) == []
 
 
+@pytest.mark.medium
+def test_membership_changes_leave_the_majority_that_a_rebuild_needs():
+    """This seed adds two voters to three, and would otherwise remove both during a rebuild."""
+    assert violations_of(29982961) == []
+
+
 @pytest.mark.slow
 def test_the_election_of_a_damaged_member_is_detected(monkeypatch):
     monkeypatch.setattr(RaftCore, "allow_campaigns", lambda core, is_allowed: None)

@@ -28,7 +28,7 @@ class Members:
     """The operator, who is deterred neither by failed members nor by changes in progress.
 
     Args:
-        keeps_founders: Whether the first members stay, as the majority that a rebuild needs.
+        keeps_founders: Whether the first members stay, with any others that a rebuild may need.
     """
 
     def __init__(
@@ -104,9 +104,19 @@ class Members:
             host.is_removed = member_of(host) not in membership.configured(machine.conf_state)
             host.is_leaving = member_of(host) in machine.removed
         if self._newcomer is not None and not self._newcomer.is_removed:
+            if self._kept and not self._keeps_enough_for_rebuilds():
+                self._kept.append(self._newcomer)
             self._newcomer = None
         voters = [cluster.host_of(voter).name for voter in machine.conf_state.voters]
         cluster.note(f"members {[host.name for host in cluster.wanted]}, voters {sorted(voters)}")
+
+    def _keeps_enough_for_rebuilds(self) -> bool:
+        """Return whether the kept members suffice to rebuild one of them.
+
+        A rebuild needs a majority of the other voters that the damaged member last knew, even if
+        some have been removed since. docs/operating.md states this limit.
+        """
+        return 2 * (len(self._kept) - 1) > len(self._cluster.wanted) - 1
 
     def _check(self, leader: Replica, data: bytes) -> None:
         machine, change = leader.machine, decode_conf_change(data)
