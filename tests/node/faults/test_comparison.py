@@ -152,13 +152,15 @@ def test_a_damaged_member_is_rebuilt_after_another_voter_was_removed():
     play(scene, size=4)
 
 
-def test_a_damaged_member_can_be_replaced_after_too_many_voters_were_removed():
-    """Its state lists four other voters, so the remaining two cannot confirm the right state."""
+@pytest.mark.parametrize("size", [3, 5])
+def test_a_damaged_member_can_be_replaced_after_too_many_voters_were_removed(size: int, caplog):
+    """Only half of the other voters in its state remain, and cannot confirm the right state."""
 
     async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
-        host, *leaving, _ = [host for host in members.hosts if not host.is_leading]
+        host, *others = [host for host in members.hosts if not host.is_leading]
+        leaving = others[: size // 2]
 
         async def remove(member) -> None:
             member.is_leaving = True
@@ -168,13 +170,17 @@ def test_a_damaged_member_can_be_replaced_after_too_many_voters_were_removed():
 
         await host.stop()
         for member in leaving:
-            await remove(member)
+            member.kill()
         rows = host.disk.database.rows.versions
         host.disk.database.corrupt(max(place for place, row in rows.items() if row[3] == b"key1"))
         host.boot()
+        await members.until(lambda: members.cluster.leader)
         await write(members)
+        for member in leaving:
+            await remove(member)
         await asyncio.sleep(LIMIT_SECONDS)  # The time is virtual.
         assert not host.is_serving
+        assert any(record.name == "coordinator.node.rebuild" for record in caplog.records)
         await write(members)
 
         await remove(host)
@@ -186,7 +192,7 @@ def test_a_damaged_member_can_be_replaced_after_too_many_voters_were_removed():
         await members.until(lambda: new.is_serving)
         await healed(members, new.node)
 
-    play(scene, size=5)
+    play(scene, size=size)
 
 
 def test_two_equally_diverged_members_of_five_are_rebuilt():
