@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+import sqlite3
 from collections.abc import AsyncIterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -194,3 +196,31 @@ async def test_a_frozen_member_is_unreachable(with_disks: tuple[Scene, Disks]) -
     scene.healthy.pause()
     found = await scene.doctor()
     assert (found.status, found.levels(f"{scene.healthy.url} reachable")) == (1, ["fail"])
+
+
+async def test_a_new_cluster_is_suggested_only_once_writes_fail(with_network) -> None:
+    """A member that starts with a damaged state votes, but does not open its client port."""
+    scene, _ = with_network
+    survivor, damaged = scene.faulty, scene.healthy
+    await asyncio.to_thread(damaged.stop)
+    root = Password("root", "secret")
+    async with Client(survivor.url, auth=root) as client:
+        await client.kv.put("key", "newer")  # The damaged member could not vote for a shorter log.
+    await asyncio.to_thread(scene.leader.kill)
+    with closing(sqlite3.connect(damaged.data_dir / "state.db")) as database, database:
+        altered = database.execute("UPDATE versions SET value = x'00' WHERE value = ?", [b"value"])
+        assert altered.rowcount
+    damaged.spawn()
+
+    async def is_leading() -> bool:
+        return await metric(survivor, "etcd_server_is_leader") == 1
+
+    await poll(is_leading)
+    async with Client(survivor.url, auth=root) as client:
+        await client.kv.put("key", "committed")
+    diagnosis = await scene.doctor("majority", "commit")
+    assert (diagnosis.status, diagnosis.levels("majority")) == (1, ["fail"])
+    assert "--force-new-cluster" not in diagnosis.text("majority")
+
+    await asyncio.to_thread(damaged.kill)
+    assert "--force-new-cluster" in (await scene.doctor("majority")).text("majority")

@@ -50,6 +50,10 @@ QUORUM_LOST = (
     "or exit because they were removed, run `coordinator serve --force-new-cluster` on the most "
     "up-to-date survivor. That keeps its data, but ends all sessions."
 )
+QUORUM_UNREACHABLE = (
+    "A majority still commits writes, although too few voters answer this machine. Follow the "
+    "advice of the other checks, and do not stop a member that is serving."
+)
 NO_ANSWER = (
     "Check whether the member is stopped, paused, or cut off from this machine. A hung disk can "
     "also freeze a member: check the kernel log of its machine."
@@ -556,6 +560,9 @@ def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Find
     if lost:
         summary += f"; unreachable: {', '.join(map(repr, lost))}"
     if can_fail < 0:
+        # A member also votes while it awaits a rebuild, or while a firewall hides its client port.
+        if any(report.is_serving and report.commit_seconds is not None for report in reports):
+            return Finding("fail", "majority", summary, QUORUM_UNREACHABLE)
         since = max(
             (report.leaderless.seconds for report in reports if report.leaderless), default=0.0
         )
