@@ -228,3 +228,16 @@ def test_table_columns_line_up() -> None:
         "| 1234 |    x |",
         "+------+------+",
     ]
+
+
+def test_no_new_cluster_is_suggested_if_no_member_answers_at_its_own_url():
+    """The members were listed through a tunnel or a load balancer, so they may all be healthy."""
+    urls = [f"http://m{number}:2379" for number in range(3)]
+    members = [
+        MemberInfo(member=number, name=f"m{number}", peer_urls=[], client_urls=[url])
+        for number, url in enumerate(urls, 1)
+    ]
+    reports = [MemberReport(url, error="unreachable") for url in urls]
+    findings = list(run_checks(reports, members, NOW))
+    assert [each.level for each in findings if each.check == "majority"] == ["fail"]
+    assert not any("--force-new-cluster" in each.advice for each in findings)

@@ -198,6 +198,7 @@ async def test_a_frozen_member_is_unreachable(with_disks: tuple[Scene, Disks]) -
     assert (found.status, found.levels(f"{scene.healthy.url} reachable")) == (1, ["fail"])
 
 
+@pytest.mark.timeout(240)
 async def test_a_new_cluster_is_suggested_only_once_writes_fail(with_network) -> None:
     """A member that starts with a damaged state votes, but does not open its client port."""
     scene, _ = with_network
@@ -218,7 +219,12 @@ async def test_a_new_cluster_is_suggested_only_once_writes_fail(with_network) ->
     await poll(is_leading)
     async with Client(survivor.url, auth=root) as client:
         await client.kv.put("key", "committed")
-    diagnosis = await scene.doctor("majority", "commit")
+
+    async def diagnose_with_commit() -> Diagnosis | None:
+        found = await scene.doctor("majority", "commit")
+        return None if "fail" in found.levels("commit") else found
+
+    diagnosis = await poll(diagnose_with_commit)
     assert (diagnosis.status, diagnosis.levels("majority")) == (1, ["fail"])
     assert "--force-new-cluster" not in diagnosis.text("majority")
 

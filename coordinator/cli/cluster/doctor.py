@@ -51,8 +51,9 @@ QUORUM_LOST = (
     "up-to-date survivor. That keeps its data, but ends all sessions."
 )
 QUORUM_UNREACHABLE = (
-    "A majority still commits writes, although too few voters answer this machine. Follow the "
-    "advice of the other checks, and do not stop a member that is serving."
+    "Too few voters answer this machine, but a majority may still be working, so do not stop a "
+    "running member. Follow the advice of the other checks, and run this command from a machine "
+    "that can reach the members' --advertise-client-urls."
 )
 NO_ANSWER = (
     "Check whether the member is stopped, paused, or cut off from this machine. A hung disk can "
@@ -561,7 +562,8 @@ def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Find
         summary += f"; unreachable: {', '.join(map(repr, lost))}"
     if can_fail < 0:
         # A member also votes while it awaits a rebuild, or while a firewall hides its client port.
-        if any(report.is_serving and report.commit_seconds is not None for report in reports):
+        has_committed = any(each.is_serving and each.commit_seconds is not None for each in reports)
+        if has_committed or not ids:
             return Finding("fail", "majority", summary, QUORUM_UNREACHABLE)
         since = max(
             (report.leaderless.seconds for report in reports if report.leaderless), default=0.0
