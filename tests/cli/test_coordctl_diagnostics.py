@@ -241,3 +241,5 @@ def test_no_new_cluster_is_suggested_if_no_member_answers_at_its_own_url():
     findings = list(run_checks(reports, members, NOW))
     assert [each.level for each in findings if each.check == "majority"] == ["fail"]
     assert not any("--force-new-cluster" in each.advice for each in findings)
+    # They may also be lost, so the operator must still find the procedure.
+    assert any("#recover-from-a-lost-majority" in each.advice for each in findings)

@@ -53,7 +53,8 @@ QUORUM_LOST = (
 QUORUM_UNREACHABLE = (
     "Too few voters answer this machine, but a majority may still be working, so do not stop a "
     "running member. Follow the advice of the other checks, and run this command from a machine "
-    "that can reach the members' --advertise-client-urls."
+    "that can reach the members' --advertise-client-urls. If writes fail and most members are "
+    "permanently lost, see docs/howto/backups.md#recover-from-a-lost-majority."
 )
 NO_ANSWER = (
     "Check whether the member is stopped, paused, or cut off from this machine. A hung disk can "
