@@ -13,7 +13,7 @@ from tests.releases.reworded import reworded
 _ID = re.compile(r"\b[0-9a-f]{12,64}\b")
 _MOVING = re.compile(
     r"(revision|index|term|token|pid|hash|size|inuse|bytes_used|free"
-    r"|next_ms|remaining_ms|uptime_ms|timed_writes|timed_write_us|^ttl)$",
+    r"|next_ms|remaining_ms|uptime_ms|timed_writes|timed_write_us|^ttl|^reads|^writes)$",
     re.I,
 )
 """Names of fields whose numbers differ from run to run."""
