@@ -116,6 +116,7 @@ class Cache(WarnsIfUnused):
         self._file = None if disk is None else CopyFile(disk, self._scope, urls)
         self._copy = LocalCopy()
         self._cluster = 0
+        """The id of the copy's cluster. It is set before the contents, whose listener reads it."""
         self._retain_seconds = 0.0
         self._own_link: ClusterConnection | None = None
         self._confirmed_at = float("-inf")
@@ -359,12 +360,13 @@ class Cache(WarnsIfUnused):
         """
         copy = former._copy
         services = {service: list(by_id.values()) for service, by_id in copy.services.items()}
+        self._cluster = former._cluster
         self._copy.replace(copy.revision, copy.keys.values(), services)
         self._copy.retained = {
             service: ids & copy.services[service].keys() for service, ids in copy.retained.items()
         }
         self._retain_seconds, self._confirmed_at = former._retain_seconds, former._confirmed_at
-        self._cluster, self._is_from_disk = former._cluster, True
+        self._is_from_disk = True
 
     async def _load_first(self, limit: float) -> None:
         """Load the copy; services are looked up even if the client's cluster was replaced."""
@@ -483,8 +485,9 @@ class Cache(WarnsIfUnused):
             )
             copy.retain()
             self._retain_seconds = _RETAIN_SECONDS
+        self._cluster = cluster
         copy.take(revision, scope, results)
-        self._cluster, self._is_from_disk = cluster, False
+        self._is_from_disk = False
         if not is_leaderless:
             self._confirm(at)
 
@@ -607,10 +610,10 @@ class Cache(WarnsIfUnused):
             return
         if stored is not None and (not self._copy.revision or stored[1] < self.age):
             copy, age = stored
-            self._copy.retained = {}
+            self._copy.retained, self._cluster = {}, copy.cluster
             self._copy.replace(copy.revision, copy.keys, copy.services)
             self._copy.retained, self._retain_seconds = copy.retained, copy.retain_seconds
-            self._cluster, self._is_from_disk = copy.cluster, True
+            self._is_from_disk = True
             self._confirmed_at = now() - age
 
     async def _save(self) -> None:

@@ -135,9 +135,14 @@ class DocumentKeys(NamedTuple):
                 version.revision, version.reason = change_record.mod_revision, change.reason
         return version
 
-    def keep(self, revision: int, document: dict[str, Any]) -> KeyValue:
-        """Build the record of the last valid version, for the copy on disk."""
-        return KeyValue(self.kept, revision, revision, value=msgspec.json.encode(document))
+    def keep(self, revision: int, document: dict[str, Any], cluster: int) -> KeyValue:
+        """Build the record of the last valid version, for the copy on disk.
+
+        The record has no lease, so that field holds the id of the last cluster that had the
+        document. It is 0 in records that releases before 0.13.0 wrote.
+        """
+        value = msgspec.json.encode(document)
+        return KeyValue(self.kept, revision, revision, value=value, lease=cluster)
 
     def read_kept(self, record: KeyValue) -> ConfigVersion:
         """Decode a record built by `keep`."""

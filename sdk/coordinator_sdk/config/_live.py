@@ -67,6 +67,8 @@ class LiveConfig(Generic[T]):
         self._versions = versions
         self._document: dict[str, Any] | None = None
         self._records: tuple[KeyValue, ...] | None = None
+        self._origin = 0
+        """The id of the last cluster that had the document; 0 if unknown."""
         self._is_open = self._is_closed = False
         self._change_count = 1
         self._changed = asyncio.Event()
@@ -148,7 +150,7 @@ class LiveConfig(Generic[T]):
         """Start from the state that the parent process had when it forked."""
         self.value, self._document = parent.value, parent._document
         self.revision, self.on_trial, self.error = parent.revision, parent.on_trial, parent.error
-        self._inherited = parent._inherited or parent
+        self._inherited, self._origin = parent._inherited or parent, parent._origin
 
     def _is_behind_parent(self) -> bool:
         """Whether the copy is older than the inherited value, as one on disk may be."""
@@ -170,8 +172,7 @@ class LiveConfig(Generic[T]):
         try:
             if self._inherited is not None and self._cache.revision:
                 self._on_copy_change()  # A confirmed copy applies even if its revision is lower.
-            is_deleted = isinstance(self.error, NotFound) and self._cache.source != "disk"
-            if is_deleted and inherited is None:
+            if inherited is None and self._is_deleted():
                 self._forget_saved()
             if self._document is None:
                 await self._fall_back(defaults=defaults)
@@ -188,11 +189,21 @@ class LiveConfig(Generic[T]):
             # A forked child may already have used its parent's value.
             is_known = inherited is None or is_same(inherited, self._document)
             seen = self._change_count if is_known else 0
-            self._callback_task = asyncio.create_task(
-                self._run_callback(on_change, seen), context=context_without_span()
+            self._callback_task = context_without_span().run(
+                asyncio.create_task, self._run_callback(on_change, seen)
             )
             self._callback_task.add_done_callback(log_crash)
         return self
+
+    def _is_deleted(self) -> bool:
+        """Whether the cluster that had the document says that it no longer exists.
+
+        A restored or emptied cluster may never have had it, and then the disk has the last copy.
+        """
+        if not isinstance(self.error, NotFound) or self._cache.source == "disk":
+            return False
+        # A cluster that was emptied can keep its id, but its revisions start again.
+        return self._origin in (0, self._cache._cluster) and self._cache.revision > self.revision
 
     def _forget_saved(self) -> None:
         """Discard the version that was read from disk, there as well as in memory."""
@@ -244,6 +255,10 @@ class LiveConfig(Generic[T]):
         records = tuple(
             copy[key] for key in (self._keys.document, self._keys.change) if key in copy
         )
+        if records:
+            self._origin = self._cache._cluster
+        elif self._document is None and kept in copy:
+            self._origin = copy[kept].lease
         if records != self._records:
             self._records = records
             if self._document is None and kept in copy:
@@ -254,7 +269,7 @@ class LiveConfig(Generic[T]):
     def _keep_last_valid(self) -> None:
         """While the latest version is invalid, keep the one in use in the copy on disk."""
         if self.error is not None and self._document is not None:
-            record = self._keys.keep(self.revision, self._document)
+            record = self._keys.keep(self.revision, self._document, self._origin)
             copy = self._cache._copy
             if copy.keys.get(self._keys.kept) != record:
                 copy.keys[self._keys.kept] = record

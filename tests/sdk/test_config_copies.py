@@ -1,0 +1,70 @@
+"""The copy of a configuration on disk, when another cluster has replaced the one that had it."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import dataclass
+
+import pytest
+
+from coordinator.domains import apis
+from coordinator_sdk import Client
+from coordinator_sdk.testing import free_port
+from tests.support.member import running
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.medium
+
+
+@dataclass
+class Plain:
+    max_items: int = 50
+
+
+def serving(folder, port):
+    """Run a member at a fixed URL, because the name of a copy's file depends on the endpoints."""
+    urls = (f"http://127.0.0.1:{port}",)
+    return running(folder, domains=apis(), listen_client_urls=urls, advertise_client_urls=urls)
+
+
+async def start_program(member, disk):
+    async with Client(member.url) as client, client.config.follow("shop", Plain, disk=disk) as it:
+        return it.value
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+async def test_an_empty_cluster_does_not_erase_the_last_copy(tmp_path, fast, is_running):
+    port, disk = free_port(), tmp_path / "copies"
+    async with serving(tmp_path / "old", port) as member:
+        client = Client(member.url, retry=fast)
+        await client.connect()
+        await client.config.put("shop", {"max_items": 3})
+        config = await client.config.follow("shop", Plain, disk=disk)
+        if not is_running:
+            await config.close()
+    async with serving(tmp_path / "new", port) as member:
+        if is_running:
+            await until(lambda: config.error is not None)
+        await config.close()
+        await client.close()
+        assert [await start_program(member, disk) for _ in range(3)] == [Plain(3)] * 3
+
+        async with Client(member.url) as operator:
+            await operator.config.put("shop", {"max_items": 3})
+            assert await start_program(member, disk) == Plain(3)
+            await operator.config.delete("shop")
+        assert await start_program(member, disk) == Plain()
+
+
+async def test_a_cluster_that_went_back_does_not_erase_the_last_copy(tmp_path):
+    """It has the same id, as does one that is emptied and started with the same flags."""
+    port, disk = free_port(), tmp_path / "copies"
+    async with serving(tmp_path / "old", port):
+        pass
+    shutil.copytree(tmp_path / "old", tmp_path / "earlier")
+    async with serving(tmp_path / "old", port) as member, Client(member.url) as operator:
+        for max_items in range(1, 21):
+            await operator.config.put("shop", {"max_items": max_items})
+        assert await start_program(member, disk) == Plain(20)
+    async with serving(tmp_path / "earlier", port) as member:
+        assert [await start_program(member, disk) for _ in range(2)] == [Plain(20)] * 2
