@@ -93,8 +93,8 @@ class HealthCheck:
         """
         self.stop()
         self._failures = 0
-        self._task = asyncio.create_task(
-            self._run_forever(on_result), name="health-checks", context=context_without_span()
+        self._task = context_without_span().run(
+            asyncio.create_task, self._run_forever(on_result), name="health-checks"
         )
 
     async def _run_forever(self, on_result: Callable[[str], Awaitable[object]]) -> None:

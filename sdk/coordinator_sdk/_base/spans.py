@@ -8,7 +8,10 @@ from contextvars import Context, copy_context
 
 
 def context_without_span() -> Context:
-    """Return a copy of the caller's context in which no OpenTelemetry span is current."""
+    """Return a copy of the caller's context in which no OpenTelemetry span is current.
+
+    Create a task inside the copy's ``run``, because not every task factory accepts ``context``.
+    """
     context = copy_context()
     # There is no span unless the application has imported the library, and has finished doing so.
     with suppress(KeyError, AttributeError):

@@ -155,8 +155,8 @@ class EventReporter:
         loop = asyncio.get_running_loop()
         task = self._callback_task
         if task is None or task.done() or task.get_loop() is not loop:
-            self._callback_task = loop.create_task(
-                self._run_callback(), name="coordinator-on-event", context=context_without_span()
+            self._callback_task = context_without_span().run(
+                loop.create_task, self._run_callback(), name="coordinator-on-event"
             )
 
     async def close(self) -> None:

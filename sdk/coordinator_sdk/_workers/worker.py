@@ -107,7 +107,7 @@ class Worker:
             async with asyncio.TaskGroup() as group:
                 lanes = [group.create_task(self._repeat(step, is_over)) for _ in range(slots)]
                 for lane in lanes:
-                    self._lanes[lane] = []
+                    self._lanes.setdefault(lane, [])
                     lane.add_done_callback(self._lanes.pop)
                 try:
                     # Before Python 3.13, a group that fails while it waits by itself leaves the
@@ -121,7 +121,7 @@ class Worker:
     async def _repeat(self, step: Callable[[], Awaitable[object]], is_over: asyncio.Event) -> None:
         lane = asyncio.current_task()
         assert lane is not None
-        begun = self._lanes[lane]
+        begun = self._lanes.setdefault(lane, [])  # An eager task starts before `serve` lists it.
         while not (self.is_stopping or is_over.is_set()):  # A handler can swallow a cancellation.
             while lane.cancelling():  # What one handler has left must not disturb the next.
                 lane.uncancel()
