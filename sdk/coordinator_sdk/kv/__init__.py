@@ -23,7 +23,14 @@ from .._connection.calls import note_failure
 from .._connection.client_stream import CREDIT_ITEMS
 from .._parts.part import ClientPart
 from .._parts.reader import Reader, Receives
-from ..errors import ClientClosed, Compacted, FutureRevision, InvalidRequest
+from ..errors import (
+    ClientClosed,
+    Compacted,
+    CoordinatorError,
+    FutureRevision,
+    InvalidRequest,
+    OutcomeUnknown,
+)
 from ..protocol.kv import (
     Compact,
     CompactResult,
@@ -500,10 +507,19 @@ class KeyWatch(Reader[Event], Receives[Event]):
             space=self._body.space,
         )
         key = keys_only, revision
-        load = self._loads.get(key)
-        if load is None:
-            load = self._loads[key] = self._link.call(body)
-            load.add_done_callback(note_failure)
+        if key in self._loads:
+            try:
+                return await self._await_load(key)
+            except CoordinatorError as error:
+                # An earlier caller's request may have timed out during an outage that is over.
+                if not (error.retryable or isinstance(error, OutcomeUnknown)):
+                    raise
+        self._loads[key] = self._link.call(body)
+        self._loads[key].add_done_callback(note_failure)
+        return await self._await_load(key)
+
+    async def _await_load(self, key: tuple[bool, int]) -> RangeResult:
+        load = self._loads[key]
         if not load.done():
             await asyncio.wait([load])
         self._loads.pop(key, None)

@@ -10,9 +10,17 @@ from typing import Any
 
 import pytest
 
-from coordinator_sdk import Client, ClientClosed, InvalidRequest, TopicTruncated, sync
+from coordinator_sdk import (
+    Client,
+    ClientClosed,
+    CoordinatorError,
+    InvalidRequest,
+    TopicTruncated,
+    sync,
+)
 from coordinator_sdk._blocking.background import Job
 from coordinator_sdk._parts.reader import Receives
+from tests.support.tcp_proxy import Proxy
 from tests.support.waiting import block_until, poll
 
 pytestmark = [pytest.mark.process, pytest.mark.medium]
@@ -70,6 +78,23 @@ async def test_polling_completes_a_resync(client: Client) -> None:
     event = await poll(lambda: watch.receive(0), interval=0)
     assert (event.kv.value, watch.resyncs) == (b"newest", 1)
     await watch.close()
+
+
+async def test_a_poll_does_not_raise_the_error_of_a_past_outage(member, client) -> None:
+    """The request of an earlier poll has timed out meanwhile."""
+    first = await client.kv.put("outage", "1")
+    async with (
+        Proxy(member.url) as proxy,
+        Client(proxy.url, timeout=1, spread="none") as behind,
+    ):
+        watch = behind.kv.watch("outage", start_revision=first.revision, resync=True)
+        proxy.freeze()
+        assert await watch.receive(0) is None
+        with pytest.raises(CoordinatorError):
+            await behind.kv.get("outage")  # This was sent later, so it fails later.
+        proxy.thaw()
+        assert (await watch.receive()).kv.mod_revision == first.revision
+        await watch.close()
 
 
 async def test_a_failed_stream_keeps_raising(client: Client) -> None:
