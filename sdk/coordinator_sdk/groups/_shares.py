@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from functools import lru_cache
 from heapq import heappush, heapreplace
 from itertools import count
@@ -29,6 +30,7 @@ __all__ = ["OwnParts", "Share"]
 RETRY_SECONDS = 0.5
 """Pause before retrying after a transient error."""
 
+_log = logging.getLogger("coordinator_sdk")
 _serial = count(1)
 
 
@@ -87,6 +89,12 @@ class _PartLock(Lock):
     """The lock of one part; calls ``on_change`` after every update."""
 
     on_change: Callable[[], None]
+    is_abandoned = False
+
+    @property
+    def _title(self) -> str:
+        # Leaving a loop is an ordinary way to stop, so it must not raise alerts about lost locks.
+        return "" if self.is_abandoned else super()._title
 
     def _ticket_changed(self, ticket: TicketState) -> None:
         super()._ticket_changed(ticket)
@@ -234,9 +242,11 @@ class _Holdings:
         await asyncio.gather(*held, return_exceptions=True)
 
     async def abandon(self) -> None:
-        """Close it, and tell a program that has kept some of the parts."""
-        for part in (self._published or {}).values():
-            part._give_up("its share was dropped without being closed")
+        """Close it, and set ``lost`` for a program that has kept some of the parts."""
+        for number in self._published or ():
+            if part := self._parts.get(number):
+                part.is_abandoned = True
+                part._give_up("its share was dropped without being closed")
         await self.close()
 
     async def close(self) -> None:
@@ -300,11 +310,23 @@ class Share(WarnsIfUnused):
 
     def __del__(self) -> None:
         super().__del__()
+        if not self._is_begun or self._holdings.closed.is_set() or self._link.closed:
+            return
+        loop, holdings = self._link.own_loop, self._holdings
+        if loop.is_closed():
+            return
         # Python tells an iterator in no other way that its loop has ended.
-        has_left_loop = self._is_begun and self._is_looped_over and not self._is_opened
-        if has_left_loop and not self._holdings.closed.is_set() and not self._link.closed:
-            loop, holdings = self._link.own_loop, self._holdings
-            if not loop.is_closed():
-                loop.call_soon_threadsafe(
-                    lambda: loop.create_task(holdings.abandon()).add_done_callback(note_failure)
-                )
+        if self._is_looped_over and not self._is_opened:
+            loop.call_soon_threadsafe(
+                lambda: loop.create_task(holdings.abandon()).add_done_callback(note_failure)
+            )
+        else:
+            loop.call_soon_threadsafe(_warn_of_dropped, self._name)
+
+
+def _warn_of_dropped(name: str) -> None:
+    _log.warning(
+        "the share of %r was dropped without being closed, so other processes cannot get its "
+        "parts until its client closes: use it in a `with` or `async with` block",
+        name,
+    )

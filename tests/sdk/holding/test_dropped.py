@@ -78,7 +78,7 @@ def test_a_dropped_client_releases_its_lock_when_the_process_exits(server, clien
     block_until("the release", lambda: client.locks.list() == [])
 
 
-def test_a_dropped_share_keeps_its_parts_unless_its_loop_has_ended(client):
+def test_a_dropped_share_keeps_its_parts_unless_its_loop_has_ended(client, caplog):
     kept = next(client.groups.share("kept", 1))
     for parts in client.groups.share("looped", 1):
         assert parts[0].held
@@ -87,3 +87,6 @@ def test_a_dropped_share_keeps_its_parts_unless_its_loop_has_ended(client):
     assert parts[0].lost.wait(30)
     block_until("the release", lambda: [each.name for each in client.locks.list()] == ["kept/0"])
     assert kept[0].held
+    block_until("the warning", lambda: "the share of 'kept' was dropped" in caplog.text)
+    client.close()  # This flushes the log.
+    assert "looped" not in caplog.text
