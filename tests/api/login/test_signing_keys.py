@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -14,6 +15,10 @@ import pytest
 from websockets.exceptions import InvalidStatus
 
 from coordinator.api.login.authentication import now_ms
+from coordinator.api.login.caller import Caller
+from coordinator.api.login.credentials.external_issuers import ExternalIssuer
+from coordinator.api.login.credentials.reloader import REFRESH_MS
+from coordinator.config.issuers import IssuerSettings
 from coordinator.server.etcd import authorization
 from coordinator_sdk import Client, Password
 from coordinator_sdk.protocol.auth import Reauthenticate
@@ -150,6 +155,29 @@ async def test_a_stream_outlives_its_token_but_not_its_key(
             await call.read()
         assert ended.value.code() == grpc.StatusCode.UNAVAILABLE  # Clients resume after it.
         assert not calls
+
+
+async def test_a_simple_token_has_no_key_to_remove(site: Site) -> None:
+    """Its streams still exist while a cluster changes from simple to signed tokens."""
+    keys = site.made.member.serving.authenticator.credentials.keys
+    assert keys.was_removed("unknown")
+    assert not keys.was_removed(Caller().kid)
+
+
+async def test_only_a_repeated_empty_answer_removes_an_issuers_keys(monkeypatch) -> None:
+    removed: list[str] = []
+    with issuing("https://id") as server:
+        settings = IssuerSettings("default", server.name, "coordinator", jwks_url=server.url)
+        clock = itertools.count(0, REFRESH_MS)
+        issuer = ExternalIssuer(settings, lambda: next(clock), removed.append)
+        full, empty = server.key_set(), b'{"keys": []}'
+        outcomes = []
+        for answer in (full, empty, full, empty, empty, empty):
+            monkeypatch.setattr(server, "key_set", lambda answer=answer: answer)
+            issuer.reloader.tick()
+            await issuer.reloader.running
+            outcomes.append((len(removed), bool(issuer.reloader.failure)))
+    assert outcomes == [(0, False), (0, True), (0, False), (0, True), (1, False), (1, False)]
 
 
 @pytest.mark.parametrize("is_own", [False, True])

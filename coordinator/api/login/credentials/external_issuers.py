@@ -86,13 +86,21 @@ class ExternalIssuer:
                 return fetch_key_set(settings.jwks_url, settings.token_file, settings.ca_file)
             return load_key_set(settings.jwks_file)
         except InvalidKey as error:
-            if isinstance(error, EmptyKeySet) and self._has_had_keys:
-                return {}  # The issuer has removed its last key.
+            if isinstance(error, EmptyKeySet) and self._has_removed_last_key(error):
+                return {}
             if settings.jwks_url:
                 raise
             is_flag = settings.name == DEFAULT_ISSUER
             setting = "--oidc-jwks-file" if is_flag else f"[{settings.name}] jwks-file"
             raise InvalidKey(f"{setting} {settings.jwks_file}: {error}") from None
+
+    def _has_removed_last_key(self, error: EmptyKeySet) -> bool:
+        """Whether to believe an empty key set, which ends every stream of the issuer's users."""
+        if not self._has_had_keys:
+            return False
+        # One empty answer from a server may be a brief fault, so the retry must confirm it.
+        is_confirmed = not self.keys or self.reloader.failure == str(error)
+        return is_confirmed or not self.settings.jwks_url
 
     def _use(self, keys: dict[str, TokenKey]) -> None:
         former, self.keys = self.keys, keys

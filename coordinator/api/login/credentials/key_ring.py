@@ -91,6 +91,8 @@ class KeyRing:
 
     def was_removed(self, kid: str) -> bool:
         """Return whether an operator has removed a key of this cluster; shared secrets only age."""
+        if not kid:
+            return False  # A simple token is not signed.
         return not self._setting.is_shared and kid not in self._from_files
 
     def has_new_secrets(self) -> bool:
