@@ -114,6 +114,9 @@ def test_an_old_loss_does_not_hide_a_critical_instance(
         expect(tab.fact("issues").get_by_role("link")).to_have_text(
             ["1 service has no instances.", "1 election has no leader.", "1 instance is critical."]
         )
+        *losses, critical = tab.fact("issues").get_by_role("link").all()
+        for loss in losses:
+            expect(loss).to_have_css("color", color_of(critical))
 
 
 def test_more_losses_than_a_member_lists_are_not_shown_as_a_total(
@@ -129,6 +132,8 @@ def test_more_losses_than_a_member_lists_are_not_shown_as_a_total(
     wait_for_findings(server, client, 0)
     tab.open()
     expect(tab.fact("issues")).to_have_text(f"At least {VANISHED_MAX} services have no instances.")
+    tab.content.get_by_role("link", name=f"At least {VANISHED_MAX} services", exact=True).click()
+    expect(tab.content).to_contain_text(f"At least {VANISHED_MAX} services with 0 instances")
 
 
 def test_nothing_invites_replacing_what_has_crashed(tab: Tab, server: EmbeddedCoordinator) -> None:

@@ -14,6 +14,11 @@ function lossesOf(domain: string): VanishedObject[] {
   return place.isPast ? [] : health.vanished(domain);
 }
 
+/** Whether a list may lack some vanished objects, so that its length is not a total. */
+export function mayBeIncomplete(domain: string): boolean {
+  return !place.isPast && health.mayOmitVanished(domain);
+}
+
 export function lossOf(domain: string, name: string): VanishedObject | undefined {
   return lossesOf(domain).find((each) => each.name === name);
 }

@@ -39,7 +39,7 @@
 
 {#snippet lost(panel: string, names: string[], one: string, many: string, missing: string)}
   {#if names.length}
-    <a href={addressOf(panel, names)}>{health.mayOmitVanished(panel) ? "At least " : ""}{plural(names.length, one, many)} no {missing}.</a>
+    <a class="bad" href={addressOf(panel, names)}>{health.mayOmitVanished(panel) ? "At least " : ""}{plural(names.length, one, many)} no {missing}.</a>
   {/if}
 {/snippet}
 
@@ -67,9 +67,3 @@
 {:else if services && health.sinceMs && cluster.acceptsWrites && !cluster.unreachable.length}
   <strong class="ok" data-fact="issues">No issues.</strong>
 {/if}
-
-<style>
-  a:not([class]) {
-    color: inherit;
-  }
-</style>

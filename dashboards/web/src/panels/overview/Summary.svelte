@@ -6,6 +6,7 @@
   import { health, toneOf } from "../../state/health.svelte";
   import { href, place } from "../../state/place.svelte";
   import type { Resource } from "../../state/resource.svelte";
+  import { mayBeIncomplete } from "../../state/vanished.svelte";
   import Card from "../../ui/Card.svelte";
   import Loaded from "../../ui/Loaded.svelte";
 
@@ -46,7 +47,11 @@
 
 <Card {title}>
   {#snippet aside()}
-    {#if of.value}<a href={href(panel)}><span data-fact={panel}>{count(counted ?? items.length)}</span> {total}</a>{/if}
+    {#if of.value}
+      <a href={href(panel)}>
+        {mayBeIncomplete(panel) ? "At least " : ""}<span data-fact={panel}>{count(counted ?? items.length)}</span> {total}
+      </a>
+    {/if}
   {/snippet}
   <Loaded {of}>
     {#if items.length}

@@ -8,7 +8,7 @@
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import { serviceSummaries } from "../../state/services.svelte";
-  import { withVanishedServices, type Listed } from "../../state/vanished.svelte";
+  import { mayBeIncomplete, withVanishedServices, type Listed } from "../../state/vanished.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
@@ -80,7 +80,7 @@
 <Head title="Services">
   {#snippet summary()}
     {#if answer.value}
-      {plural(services.length, "service")} with {plural(instances, "instance")} in total.
+      {mayBeIncomplete("services") ? "At least " : ""}{plural(services.length, "service")} with {plural(instances, "instance")} in total.
     {/if}
   {/snippet}
   {#snippet actions()}
