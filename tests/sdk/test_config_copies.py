@@ -9,6 +9,7 @@ import pytest
 
 from coordinator.domains import apis
 from coordinator_sdk import Client
+from coordinator_sdk.config._document import DocumentKeys
 from coordinator_sdk.testing import free_port
 from tests.support.member import running
 from tests.support.waiting import until
@@ -54,6 +55,19 @@ async def test_an_empty_cluster_does_not_erase_the_last_copy(tmp_path, fast, is_
             assert await start_program(member, disk) == Plain(3)
             await operator.config.delete("shop")
         assert await start_program(member, disk) == Plain()
+
+
+async def test_a_saved_version_of_unknown_origin_is_kept(tmp_path, monkeypatch):
+    """Releases before 0.13.0 did not record which cluster had the document."""
+    keep, disk = DocumentKeys.keep, tmp_path / "copies"
+    async with serving(tmp_path / "data", free_port()) as member, Client(member.url) as client:
+        await client.config.put("shop", {"max_items": 3})
+        with monkeypatch.context() as older:
+            older.setattr(DocumentKeys, "keep", lambda *arguments: keep(*arguments[:-1], 0))
+            async with client.config.follow("shop", Plain, disk=disk) as config:
+                await client.config.delete("shop")
+                await until(lambda: config.error is not None)
+        assert await start_program(member, disk) == Plain(3)
 
 
 async def test_a_cluster_that_went_back_does_not_erase_the_last_copy(tmp_path):

@@ -203,7 +203,7 @@ class LiveConfig(Generic[T]):
         if not isinstance(self.error, NotFound) or self._cache.source == "disk":
             return False
         # A cluster that was emptied can keep its id, but its revisions start again.
-        return self._origin in (0, self._cache._cluster) and self._cache.revision > self.revision
+        return self._origin == self._cache._cluster and self._cache.revision > self.revision
 
     def _forget_saved(self) -> None:
         """Discard the version that was read from disk, there as well as in memory."""
