@@ -134,6 +134,9 @@ def test_more_losses_than_a_member_lists_are_not_shown_as_a_total(
     expect(tab.fact("issues")).to_have_text(f"At least {VANISHED_MAX} services have no instances.")
     tab.content.get_by_role("link", name=f"At least {VANISHED_MAX} services", exact=True).click()
     expect(tab.content).to_contain_text(f"At least {VANISHED_MAX} services with 0 instances")
+    tab.open("services", query="?namespace=calm")
+    expect(tab.content).to_contain_text("0 services with 0 instances")
+    expect(tab.content).not_to_contain_text("At least")
 
 
 def test_nothing_invites_replacing_what_has_crashed(tab: Tab, server: EmbeddedCoordinator) -> None:

@@ -16,7 +16,7 @@ function lossesOf(domain: string): VanishedObject[] {
 
 /** Whether a list may lack some vanished objects, so that its length is not a total. */
 export function mayBeIncomplete(domain: string): boolean {
-  return !place.isPast && health.mayOmitVanished(domain);
+  return lossesOf(domain).length > 0 && health.mayOmitVanished(domain);
 }
 
 export function lossOf(domain: string, name: string): VanishedObject | undefined {
