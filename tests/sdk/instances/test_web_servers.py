@@ -219,17 +219,32 @@ async def test_a_server_stays_listed_through_a_sigterm_and_a_reload(
     ],
 )
 async def test_calls_by_name_succeed_while_workers_are_recycled(
-    name: str, flags: list[str], start: Any, server: CoordinatorProcess
+    name: str,
+    flags: list[str],
+    start: Any,
+    server: CoordinatorProcess,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The limit is so low that both workers end before the first replacement has started."""
+    """Both workers end before the first replacement has started, because that one is held back."""
     answered_by: set[str] = set()
+    monkeypatch.setenv("SERVED_STAGES", str(tmp_path))
+    hold = tmp_path / "startup.hold"
+
+    async def release_once_parked(seen: list[Instance]) -> None:
+        await until(lambda: any(one.status_reason == _PARKED for one in seen), interval=0.05)
+        hold.unlink()
+
     async with Client(server.url) as client:
         start(name, free_port(), 60, *flags, handover="0")
         async with (
             always_listed(client) as seen,
             httpx.AsyncClient(transport=client.services.transport(), timeout=200) as http,
+            asyncio.TaskGroup() as group,
         ):
-            while len(answered_by) < 4 or not any(one.status_reason == _PARKED for one in seen):
+            hold.touch()
+            releasing = group.create_task(release_once_parked(seen))
+            while len(answered_by) < 4 or not releasing.done():
                 # A worker that stops drops the connections that it has only just accepted.
                 with contextlib.suppress(
                     httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError
