@@ -10,6 +10,7 @@ from subprocess import CompletedProcess
 import httpx
 from playwright.sync_api import expect
 
+from coordinator.cli.cluster.upgrade import UPTIME_SLACK_MS
 from coordinator.storage.backup import verify_backup
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
@@ -35,6 +36,8 @@ def upgrade(scene: Scene, state: State) -> None:
         assert not restarted.exists(), done
         assert done.returncode, done
         return
+    for member in scene.cluster.members:
+        _wait_until_a_restart_would_show(member)
     ctl = scene.ctl
     scene.stack.callback(ctl.end)
     running = ctl.start("upgrade", "--all", "--restart", 'echo "<$MEMBER>"; read reply')
@@ -50,6 +53,12 @@ def upgrade(scene: Scene, state: State) -> None:
         running.process.stdin.write(b"\n")
         running.process.stdin.flush()
     assert running.ends() == 0, running.stderr
+
+
+def _wait_until_a_restart_would_show(member: CoordinatorProcess) -> None:
+    """`upgrade` detects a restart by the uptime, so it misses one that closely follows a start."""
+    with Client(member.url) as client:
+        block_until("some uptime", lambda: client.cluster.status().uptime_ms > 2 * UPTIME_SLACK_MS)
 
 
 def pre_stop(scene: Scene, state: State) -> None:
