@@ -64,7 +64,7 @@ function simulate(t: TestContext) {
   const members = ["a", "b", "c"].map((name) => new Member(name)) as [Member, Member, Member];
   const urls = members.map(({ url }) => url);
   /** The balancers choose the members in `next`, and then the last one. A firewall may block the members' own URLs. */
-  const network = { next: [] as Member[], isFirewalled: false };
+  const network = { next: [] as Member[], isFirewalled: false, opensInTurn: false };
   const firewall = Object.assign(new Member("firewall"), { state: "frozen" });
   const route = (url: string) => {
     if (BALANCERS.includes(url)) return network.next.shift() ?? members[2];
@@ -97,10 +97,12 @@ function simulate(t: TestContext) {
         queueMicrotask(() => this.close());
         return;
       }
+      // In Firefox, a handshake that hangs holds up the later ones to the same IP address.
+      const isHeldUp = network.opensInTurn && [...members, firewall].some((one) => one.state === "frozen" && one.sockets.size);
       member.handshakes++;
       member.sockets.add(this);
       member.busyUntil = Math.max(member.busyUntil, time) + member.handshakeMs;
-      if (member.state === "up") setTimeout(() => this.onopen?.(), member.busyUntil - time);
+      if (member.state === "up" && !isHeldUp) setTimeout(() => this.onopen?.(), member.busyUntil - time);
     }
 
     send(text: string) {
@@ -297,9 +299,10 @@ for (const endpoints of [BALANCERS.slice(0, 1), BALANCERS]) {
   });
 
   test(`${where}, blocked learned endpoints neither delay a reconnection nor repeat its handshake`, async (t) => {
-    const { members, behindBalancers, pass } = simulate(t);
+    const { members, network, behindBalancers, pass } = simulate(t);
     const { connection } = await behindBalancers({ endpoints });
     for (let reloads = 1; reloads <= 3; reloads++) {
+      network.opensInTurn = reloads === 1; // Later, a blocked attempt is still open.
       for (const member of members) for (const socket of member.sockets) socket.close();
       await pass(members[2].leaderMs + 3 * STEP_MS);
       assert.deepEqual([connection.state, members[2].handshakes], ["connected", reloads]);
@@ -324,9 +327,10 @@ for (const endpoints of [BALANCERS.slice(0, 1), BALANCERS]) {
 }
 
 test("a frozen given endpoint does not delay the learned ones", async (t) => {
-  const { members, pass, open } = simulate(t);
+  const { members, network, pass, open } = simulate(t);
   const client = open({ endpoints: members[0].url });
   await pass(500);
+  network.opensInTurn = true;
   members[0].state = "frozen";
   client.failOver();
   await pass(3 * STEP_MS);

@@ -680,7 +680,10 @@ export class Connection {
   }
 
   #dropLine(): void {
-    if (this.#line) this.#connector.reachedAt = now();
+    if (this.#line) {
+      this.#connector.reachedAt = now();
+      this.#connector.abandoned = this.#line.error ? undefined : this.#line.endpoint;
+    }
     this.#standby.pause();
     this.#line?.close();
     this.#line = this.#hello = this.#header = undefined;

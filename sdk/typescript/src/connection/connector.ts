@@ -44,6 +44,8 @@ interface Host {
 export class Connector {
   /** When a member that may belong to the client's cluster last answered. */
   reachedAt = 0;
+  /** The endpoint of the last connection, if the client left while it was still open. Its member may be frozen. */
+  abandoned: string | undefined;
   readonly #endpoints: Endpoints;
   readonly #host: Host;
   readonly #attempts = new Set<Line>();
@@ -81,6 +83,8 @@ export class Connector {
       const { current, given } = this.#endpoints;
       const mayBeBlocked = !isReachable && !given.includes(current);
       const fallback = given[this.#turns % given.length];
+      // Firefox opens the sockets to one IP address in turn, so the attempt that is more likely to hang comes second.
+      if (mayBeBlocked && fallback === this.abandoned) this.#attempt(current);
       if (mayBeBlocked && fallback && !this.#refusals.has(fallback)) this.#attempt(fallback);
       this.#awaited = this.#attempt(current);
       // All attempts at a load balancer must fit into the rest of a session's TTL, or into the timeout of `connect`.
