@@ -54,14 +54,12 @@ from ._blocking.consumers import Consumer, Consumers, ReceivedMessage
 from ._blocking.functions import handle_messages, run_on_schedule
 from ._blocking.portal import Portal
 from ._blocking.signals import Listener, Question, Questions
-from ._blocking.streams import SyncReceives
+from ._blocking.streams import SyncIterator, SyncReceives, SyncStream
 from ._blocking.topic_reader import TopicReader
 from ._blocking.with_blocks import (
     EnteredWrapper,
     OpenableWrapper,
     OpenedWrapper,
-    SyncIterator,
-    SyncStream,
     WithBlock,
     is_with_statement,
     tracked_exit,

@@ -11,7 +11,8 @@ from .. import consumers as _consumers
 from .._workers.reads import last_read, record_read
 from .._workers.worker import grace_after
 from .functions import threaded_handler
-from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
+from .streams import SyncIterator
+from .with_blocks import EnteredWrapper, MessageBlock, WithBlock
 from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documented_like, in_loop
 
 if TYPE_CHECKING:

@@ -25,8 +25,8 @@ from .._base.work import check_handler, check_workers
 from .._workers import sigterm
 from .._workers.slot import CallerMark
 from ..protocol.signals import TopicSignal
-from .streams import SyncReceives
-from .with_blocks import EnteredWrapper, MessageBlock, SyncStream, WithBlock
+from .streams import SyncReceives, SyncStream
+from .with_blocks import EnteredWrapper, MessageBlock, WithBlock
 from .wrappers import Attribute, blocking, documented_like
 
 if TYPE_CHECKING:

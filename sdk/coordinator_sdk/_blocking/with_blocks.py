@@ -13,14 +13,13 @@ import operator
 import sys
 import threading
 import weakref
-from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from .._connection.process import PROCESS
 from .._workers.slot import CallerMark
 from ..errors import CoordinatorError
-from .wrappers import Attribute, SyncWrapper
+from .wrappers import SyncWrapper
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -29,7 +28,6 @@ if TYPE_CHECKING:
     from ..signals import Question
     from .background import Background, CleanupRef
 
-T = TypeVar("T")
 InnerT = TypeVar("InnerT")
 
 _IS_KNOWN_INTERPRETER = sys.implementation.name == "cpython" and sys.version_info < (3, 16)
@@ -315,45 +313,6 @@ class OpenableWrapper(EnteredWrapper[InnerT]):
     def _release_without_block(self) -> Callable[[], Coroutine[Any, Any, Any]]:
         inner: Any = self._inner
         return partial(inner.close)
-
-
-class SyncIterator(OpenableWrapper[Any], Generic[T]):
-    """An ordinary iterator over an asynchronous one."""
-
-    def _prepare(self) -> None:
-        super()._prepare()
-        self._undelivered: deque[T] = deque()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> T:
-        self._inner  # noqa: B018 - marks it as used, even if the cluster is unreachable
-        try:
-            return self._portal.run(self._next, self._keep_undelivered)
-        except StopAsyncIteration:
-            raise StopIteration from None
-
-    async def _next(self) -> T:
-        if self._undelivered:
-            return self._undelivered.popleft()
-        return self._wrap(await self._inner.__anext__())
-
-    def _wrap(self, item: Any) -> T:
-        """Convert an item for the calling thread; runs in the event loop."""
-        return cast("T", item)
-
-    def _keep_undelivered(self, item: T) -> None:
-        """Keep an item that an interrupted thread did not get, for its next call."""
-        self._undelivered.append(item)
-
-
-class SyncStream(SyncIterator[T], Generic[T]):
-    """An ordinary iterator over a stream."""
-
-    resumes = Attribute(int)
-    stands_still = Attribute(bool)
-    closed = Attribute(bool)
 
 
 async def _open(stream: Any, **options: Any) -> None:
