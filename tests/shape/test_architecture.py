@@ -26,7 +26,9 @@ def complaint(path: str, name: str | None) -> str | None:
     return f"{path}:{name}: no such function"
 
 
-@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "sdk/ARCHITECTURE.md"])
+@pytest.mark.parametrize(
+    "page", ["ARCHITECTURE.md", "sdk/ARCHITECTURE.md", "docs/reference/admission.md"]
+)
 def test_architecture_references_exist(page: str) -> None:
     """Every file and function that the page names exists."""
     text = (ROOT / page).read_text(encoding="utf-8")

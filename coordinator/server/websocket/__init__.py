@@ -1,7 +1,7 @@
 """The API over a WebSocket: handshake, greeting, frames of many requests and answers.
 
 uvicorn hands an upgraded socket to `connection`, which then reads it without ASGI. The other
-modules are the stages of that connection. "Admission" in ARCHITECTURE.md lists their limits, and
+modules are the stages of that connection. docs/reference/admission.md lists their limits, and
 docs/protocol.md describes the messages.
 
 **Opening.** `handshake` answers the HTTP upgrade, and `greeting` registers or resumes the client,
