@@ -8,6 +8,7 @@ from typing import Any
 
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
+from coordinator.api.login.authorization import redacted
 from coordinator.api.login.caller import Caller
 from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.api.route import Route
@@ -126,7 +127,8 @@ def _status(
 
 def _members(connection: Connection, id: int, op: ClusterMembers) -> None:
     node = connection.node
-    connection.answer(id, node.revision, ClusterMembersResult(node.members()))
+    result = redacted(node, connection.caller, op, ClusterMembersResult(node.members()))
+    connection.answer(id, node.revision, result)
 
 
 # ---------------------------------------------------------------- membership changes

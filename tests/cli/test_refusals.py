@@ -47,7 +47,7 @@ def ctl() -> Iterator[Ctl]:
 
 
 @pytest.mark.parametrize(
-    "command", ["doctor", "endpoint status", "endpoint health --cluster", "top", "upgrade"]
+    "command", ["doctor", "endpoint status", "endpoint status --cluster", "top", "upgrade"]
 )
 def test_a_missing_permission_is_named(ctl: Ctl, command: str) -> None:
     """The command fails, and claims no outage."""
@@ -55,6 +55,13 @@ def test_a_missing_permission_is_named(ctl: Ctl, command: str) -> None:
     printed = done.stdout + done.stderr
     assert (done.returncode, "needs cluster:read" in printed) == (1, True), printed
     assert not any(words in printed for words in OUTAGE)
+
+
+@pytest.mark.parametrize("command", ["member list", "endpoint health --cluster"])
+def test_every_user_may_list_and_check_the_members(ctl: Ctl, command: str) -> None:
+    """As with etcdctl, these commands need no permission."""
+    done = ctl.run(*ADMIN, *command.split())
+    assert (done.returncode, ctl.endpoint in done.stdout + done.stderr) == (0, True)
 
 
 @pytest.mark.slow

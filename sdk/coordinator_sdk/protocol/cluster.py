@@ -110,7 +110,11 @@ class ClusterStatus(RepeatableRequest["ClusterStatusResult"], tag="cluster.statu
 
 
 class ClusterMembers(RepeatableRequest["ClusterMembersResult"], tag="cluster.members"):
-    """List the members."""
+    """List the members.
+
+    Without ``cluster:read``, ``promote_when_ready`` is false, and a member that has not started
+    has no name. A visitor gets no peer URLs either.
+    """
 
 
 class MemberInfo(Struct, array_like=True):
