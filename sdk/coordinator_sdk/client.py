@@ -31,7 +31,7 @@ from .protocol.urls import mask_url
 from .sessions import Sessions
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Coroutine, Sequence
 
     from ._base.arguments import Bytes, Duration
     from ._by_name.loans import Loan, LookupTimeouts, Selection
@@ -99,6 +99,8 @@ class Client(AsyncOnly, ExplainsAttributes):
 
         async with Client("http://127.0.0.1:2379") as client:
             await client.kv.put("greeting", "hello")
+
+    Without ``async with``, the client connects on its first call, and `close` ends it.
 
     One client serves any number of tasks of one event loop over one connection. If the connection
     breaks, it keeps reconnecting to any of its endpoints, and calls wait meanwhile.
@@ -223,6 +225,7 @@ class Client(AsyncOnly, ExplainsAttributes):
         self.sessions = Sessions(link)
         client = weakref.ref(self)
         self.sessions._make_link = lambda: _dereference(client)._further_link()
+        link.on_first_call = lambda: _dereference(client)._start_workers()
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 
@@ -271,7 +274,6 @@ class Client(AsyncOnly, ExplainsAttributes):
     def _replace_link(self) -> ClusterConnection:
         """Switch to a new connection, in a forked process or in another event loop."""
         former, self._link = self._link, self._further_link()
-        self._link.connects_itself = True
         self._link.entered_by = former.entered_by
         self.sessions._start_over(self._link)
         for part in self._parts:
@@ -286,7 +288,9 @@ class Client(AsyncOnly, ExplainsAttributes):
     async def connect(self) -> Self:
         """Connect to the cluster; does nothing if already connected.
 
-        If it fails, you can call it again.
+        The first call of any other method also connects. Use this one to find out at once whether
+        the cluster is reachable, or to start handlers and schedules. If it fails, you can call it
+        again.
 
         Raises:
             ConnectFailed: No endpoint responded within ``connect_timeout``, or none can be trusted.
@@ -295,14 +299,7 @@ class Client(AsyncOnly, ExplainsAttributes):
             ClusterMismatch: The endpoints now belong to a different cluster.
             ClientClosed: The client has been closed.
         """
-        try:
-            await self._link.start()
-        except BaseException:
-            # A program may carry on without the cluster; its next call then connects.
-            client: weakref.ref[Client] = weakref.ref(self)
-            self._link.connects_itself = True
-            self._link.on_first_call = lambda: _dereference(client)._start_workers()
-            raise
+        await self._link.start()
         self._start_workers()
         return self
 
@@ -322,6 +319,8 @@ class Client(AsyncOnly, ExplainsAttributes):
         about a second. Just after a database failover has cost the client its locks, their holders
         also get up to a tenth of the TTL to stop, within the grace period.
 
+        Canceling this call ends the grace period, but the remaining shutdown still completes.
+
         Args:
             grace: The grace period in seconds; by default the client's.
         """
@@ -333,7 +332,7 @@ class Client(AsyncOnly, ExplainsAttributes):
             try:
                 await self._drain_for_close(seconds)
             finally:
-                await self._disconnect()
+                await _finish_despite_cancellation(self._disconnect())
 
     async def _drain_for_close(self, grace: float | None) -> None:
         # The workers of an earlier event loop have ended with it.
@@ -503,6 +502,26 @@ class Client(AsyncOnly, ExplainsAttributes):
         state = "closed" if self.closed else "connected" if self.connected else "not connected"
         urls = ", ".join(repr(endpoint.url) for endpoint in self._endpoints)
         return f"<Client {urls} {state}>"
+
+
+async def _finish_despite_cancellation(work: Coroutine[object, None, None]) -> None:
+    """Run brief work to its end, and only then raise a cancellation.
+
+    The work needs its own task, because AnyIO cancels a task again at every ``await``.
+    """
+    task = asyncio.create_task(work, name="coordinator-close")
+    cancellation: asyncio.CancelledError | None = None
+    while not task.done():
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    task.result()
+    if cancellation is not None:
+        try:
+            raise cancellation
+        finally:
+            del cancellation  # The traceback would form a reference cycle with this frame.
 
 
 def _check_retry(retry: object) -> None:

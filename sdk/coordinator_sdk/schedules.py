@@ -372,6 +372,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
             InvalidRequest: The cluster rejected one of them; the error names the field.
             PermissionDenied: This user may not serve one of them.
         """
+        self._link.here()  # As the client's first call, this starts the workers.
         if self._served is not self._link:
             raise self._link.not_connected()
         for worker in list(self._workers.values()):

@@ -385,7 +385,7 @@ class Sessions:
             raise self._link.not_connected()
         if self._next is None:
             link = self._make_link()
-            link.connects_itself, link.make_successor = True, None
+            link.make_successor = None
             link.workers = self._link.workers
             self._next = Sessions(link)
             self._next._make_link = self._make_link

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coordinator_sdk import Client, ClientClosed, InvalidRequest
+from coordinator_sdk import Client, InvalidRequest
 
 SPAN: Any = "5s"
 ONE: Any = "one"
@@ -59,9 +59,3 @@ async def test_a_wrong_argument_type_is_rejected_when_awaited(client: Client, mi
     name = mistake.split()[0]
     with pytest.raises(InvalidRequest, match=f"^{name}: "):
         await WAITING[mistake](client)
-
-
-async def test_an_unconnected_client_says_how_to_connect() -> None:
-    """A client that is not connected names the statement that connects it."""
-    with pytest.raises(ClientClosed, match="`async with`"):
-        await Client("http://127.0.0.1:1").kv.get("k")

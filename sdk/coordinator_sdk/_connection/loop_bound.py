@@ -33,7 +33,6 @@ class LoopBound:
         closing: Whether the client is being closed, and is releasing what it holds.
         closed: Whether the client has been closed.
         entered_by: The statement that connects this kind of client, for error messages.
-        connects_itself: Whether the first call starts it, because `connect` was called before.
         on_first_call: Called once a call has started it.
         make_successor: Creates the connection that replaces this one.
         on_abandoned: Called if the event loop shuts down while the client is still open.
@@ -48,7 +47,6 @@ class LoopBound:
     def __init__(self) -> None:
         self.closing = False
         self.closed = False
-        self.connects_itself = False
         self.on_first_call: Callable[[], None] | None = None
         self.make_successor: Callable[[], Self] | None = None
         self.on_abandoned: Callable[[], None] | None = None
@@ -60,10 +58,10 @@ class LoopBound:
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The running event loop.
+        """The running event loop; see `here`.
 
         Raises:
-            ClientClosed: The client is not connected, or belongs to another running loop.
+            ClientClosed: The client has been closed, or belongs to another running loop.
         """
         return self.here().own_loop
 
@@ -118,8 +116,10 @@ class LoopBound:
     def here(self) -> Self:
         """Return the connection to use in the running event loop: this one, or its successor.
 
+        A connection that was never started begins to connect.
+
         Raises:
-            ClientClosed: The client is not connected, or belongs to another running loop.
+            ClientClosed: The client has been closed, or belongs to another running loop.
         """
         if self.closed:
             raise self.not_connected()
@@ -128,14 +128,14 @@ class LoopBound:
         if self._loop is asyncio.get_running_loop():
             return self
         if self._loop is None:
-            if not self.connects_itself:
-                raise self.not_connected()
             self.begin()
             if self.on_first_call is not None:
                 self.on_first_call()
         elif self.runs_elsewhere():
             raise ClientClosed(
-                "the client belongs to another running event loop: create one client per event loop"
+                "the client belongs to another running event loop: create one client per event "
+                "loop; in synchronous code, use coordinator_sdk.sync.Client instead of "
+                "async_to_sync or asyncio.run"
             )
         elif self.is_elsewhere():
             assert self.make_successor is not None

@@ -334,7 +334,7 @@ class Cache(WarnsIfUnused):
         self._creation_site = None
         if self._task is not None:
             raise ClientClosed("a cache can be opened only once: call cache() again")
-        self._link.loop  # noqa: B018 - raises if the client is not connected
+        self._link.loop  # noqa: B018 - connects, or raises if the client is closed
         await self._read_file()
         has_copy = self._copy.revision > 0
         try:
@@ -451,7 +451,6 @@ class Cache(WarnsIfUnused):
     async def _switch_cluster(self) -> None:
         """Connect to the cluster that has replaced the previous one."""
         former, self._own_link = self._own_link, self._client._further_link()
-        self._own_link.connects_itself = True
         self._own_link.make_successor = None
         if former is not None:
             await former.stop()

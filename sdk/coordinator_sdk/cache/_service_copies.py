@@ -206,7 +206,6 @@ class ServiceCopies:
         try:
             if (former := self._former.get(key)) is not None:
                 cache._start_from(former)
-                client._link.connects_itself = True
             elif connects:
                 await client._reach()
             await cache.open()

@@ -15,11 +15,10 @@ if TYPE_CHECKING:
 
 
 class LoopClient(Client):
-    """A client that connects on its first call, and ends its sessions with the event loop."""
+    """A client that starts its workers in each event loop, and ends its sessions with that loop."""
 
     def _new_link(self) -> ClusterConnection:
         link = super()._new_link()
-        link.connects_itself = True
         begin = link.begin
 
         def begin_for_this_loop() -> asyncio.Future[None]:

@@ -319,10 +319,16 @@ async def test_a_function_that_cancels_itself_has_failed(server: CoordinatorProc
             assert (await ended(client, "cancels")).state == FAILED
 
 
-async def test_ready_fails_without_a_connection():
-    """`ready` reports that the client is not connected, instead of returning or waiting forever."""
+async def test_ready_connects_the_client(server: CoordinatorProcess):
+    client = Client(server.url)
+    client.schedules.every(NIGHTLY, "unconnected")(lambda: asyncio.sleep(0))
+    try:
+        await client.schedules.ready()
+        assert (await client.schedules.get("unconnected")).name == "unconnected"
+    finally:
+        await client.close()
     with pytest.raises(ClientClosed):
-        await Client().schedules.ready()
+        await client.schedules.ready()
 
 
 @pytest.mark.medium

@@ -445,11 +445,10 @@ def leftovers() -> list[str]:
     return [name for name in tasks + threads if "coordinator" in name or "session" in name]
 
 
-async def test_a_client_must_be_connected(server: FakeServer) -> None:
-    """Calls before connecting or after closing fail with ClientClosed, which says so."""
+async def test_a_client_works_from_its_first_call_until_it_is_closed(server: FakeServer) -> None:
     client = Client(server.url)
-    with pytest.raises(ClientClosed, match="async with"):
-        await client.kv.put("a")
+    await client.kv.put("a")
+    assert client.connected
     await client.connect()
     await client.close()
     await client.close()
