@@ -326,13 +326,16 @@ class Connection(Responder):
 
         self.node.soon(end)
 
-    def authenticate(self, authenticator: Authenticator, credential: str) -> None:
+    def authenticate(
+        self, authenticator: Authenticator, credential: str, *, uses_certificate: bool = True
+    ) -> None:
         """Identify the caller by a credential or, if it is empty, by the client's certificate.
 
         Raises:
             CoordinatorError: The credential is wrong, or its user has reached a limit.
         """
-        identify = partial(authenticator.identify, credential, self.caller.origin, self.tls)
+        tls = self.tls if uses_certificate else None
+        identify = partial(authenticator.identify, credential, self.caller.origin, tls)
         caller = identify()
         for counter in (self.slot, self.quota_use):
             if counter is not None:

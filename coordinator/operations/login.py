@@ -7,7 +7,12 @@ from fastapi import Request, Response
 
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.credentials import cookie_header, origin_of, request_credential
+from coordinator.api.http.credentials import (
+    authorization_of,
+    cookie_header,
+    origin_of,
+    request_credential,
+)
 from coordinator.api.http.errors import JSON_TYPE, answer_error
 from coordinator.api.http.routes import answer_json, documented, new_router
 from coordinator.api.login.authentication import Authenticator, now_ms
@@ -107,9 +112,8 @@ async def _renew(request: Request) -> Response:
     logs out.
     """
     authenticator: Authenticator = request.app.state.serving.authenticator
-    headers = request.scope["headers"]
     credential = request_credential(request.scope, request.app.state.serving.origin_check)
-    if any(name == b"authorization" for name, _ in headers):
+    if credential and credential == authorization_of(request.scope["headers"]):
         raise PermissionDenied(
             "authorization: only a cookie login can be renewed; omit the Authorization header",
             field="authorization",

@@ -5,6 +5,9 @@ A login with ``"cookie": true`` sets an ``HttpOnly``, ``SameSite=Strict`` cookie
 forgery, HTTP writes and WebSockets that use the cookie need an ``Origin`` that matches the member's
 address, an advertised URL or ``--allowed-origins``. HTTP writes also need
 ``X-Coordinator-CSRF: 1``.
+
+If a proxy has its own password, a browser sends it with every request, and most proxies pass it on.
+So the cookie takes precedence over Basic authentication, which only the v2 API accepts.
 """
 
 from __future__ import annotations
@@ -57,15 +60,32 @@ def credential_of(headers: Headers, method: str, origin_check: OriginCheck, *, i
         Unauthenticated: There are several ``Authorization`` headers.
         PermissionDenied: It is a cookie, and a page of another origin may have sent the request.
     """
-    credentials = [value for name, value in headers if name == b"authorization"]
-    if len(credentials) > 1:
-        raise Unauthenticated("authorization: only one Authorization header is allowed")
-    if credentials:
-        return credentials[0].decode("latin-1")
+    header = authorization_of(headers)
+    if header and not is_basic(header):
+        return header
     cookie = _cookie(headers)
-    if cookie and method not in SAFE_METHODS:
+    if not cookie:
+        return header
+    if method not in SAFE_METHODS:
         _check_csrf(headers, method, origin_check, is_tls=is_tls)
     return cookie
+
+
+def authorization_of(headers: Headers) -> str:
+    """Return the ``Authorization`` header; empty if there is none.
+
+    Raises:
+        Unauthenticated: There are several.
+    """
+    values = [value for name, value in headers if name == b"authorization"]
+    if len(values) > 1:
+        raise Unauthenticated("authorization: only one Authorization header is allowed")
+    return values[0].decode("latin-1") if values else ""
+
+
+def is_basic(credential: str) -> bool:
+    """Return whether an ``Authorization`` header has a user name and a password."""
+    return credential[:6].lower() == "basic "
 
 
 def _cookie(headers: Headers) -> str:

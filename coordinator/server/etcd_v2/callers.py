@@ -7,7 +7,14 @@ import hmac
 import secrets
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.http.credentials import count_connection, origin_of, request_credential, tls_of
+from coordinator.api.http.credentials import (
+    authorization_of,
+    count_connection,
+    is_basic,
+    origin_of,
+    request_credential,
+    tls_of,
+)
 from coordinator.api.login.caller import Caller
 from coordinator_sdk.errors import Unauthenticated
 
@@ -19,9 +26,10 @@ if TYPE_CHECKING:
 LOGINS_MAX: Final = 4096
 
 
-def is_basic(credential: str) -> bool:
-    """Return whether an ``Authorization`` header has a user name and a password."""
-    return credential[:6].lower() == "basic "
+def v2_credential(scope: Scope, serving: Serving) -> str:
+    """Return the credential of a request. Here a password takes precedence over the cookie."""
+    header = authorization_of(scope["headers"])
+    return header if is_basic(header) else request_credential(scope, serving.origin_check)
 
 
 class Callers:
@@ -39,7 +47,7 @@ class Callers:
             CoordinatorError: The credential is wrong, or its user has reached a limit.
         """
         serving, origin = self._serving, origin_of(scope)
-        credential = request_credential(scope, serving.origin_check)
+        credential = v2_credential(scope, serving)
         if serving.node.machine.auth.enabled and is_basic(credential):
             caller = await self._log_in(credential[6:].strip(), origin)
         else:

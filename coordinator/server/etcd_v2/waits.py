@@ -7,13 +7,13 @@ from bisect import bisect_left
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from coordinator.api.http.credentials import request_credential, tls_of, transport_of
+from coordinator.api.http.credentials import is_basic, tls_of, transport_of
 from coordinator.api.http.streamed_response import StreamedResponse
 from coordinator.api.http.streaming import HttpStream, StandsStill
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.reading import read_range
-from coordinator.server.etcd_v2.callers import is_basic
+from coordinator.server.etcd_v2.callers import v2_credential
 from coordinator.server.etcd_v2.nodes import (
     Result,
     TreeNode,
@@ -72,7 +72,7 @@ class Wait:
         stream.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
         serving.admit_stream(stream, caller)
         try:
-            credential = request_credential(scope, serving.origin_check)
+            credential = v2_credential(scope, serving)
             if not is_basic(credential):
                 stream.authenticate(serving.authenticator, credential)
             end = end_of(key) if self._form.recursive else b""

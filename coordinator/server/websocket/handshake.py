@@ -12,7 +12,7 @@ from websockets.http11 import Request as Upgrade
 from websockets.http11 import Response
 from websockets.server import ServerProtocol
 
-from coordinator.api.http.credentials import CHALLENGE, credential_of
+from coordinator.api.http.credentials import CHALLENGE, credential_of, is_basic
 from coordinator.api.http.targets import check_parameters
 from coordinator.api.tracebacks import drop_tracebacks
 from coordinator_sdk.errors import CoordinatorError, NotFound
@@ -82,7 +82,11 @@ def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) ->
     is_member_page = bool(origins) and all(map(origin_check.is_member, origins))
     method = "GET" if is_member_page else "WEBSOCKET"  # GET skips the CSRF check.
     credential = credential_of(raw, method, origin_check, is_tls=is_tls)
-    connection.authenticate(serving.authenticator, credential)
+    if is_basic(credential):
+        # This is a proxy's password, so a certificate is the proxy's too. The page has to log in.
+        connection.authenticate(serving.authenticator, "", uses_certificate=False)
+    else:
+        connection.authenticate(serving.authenticator, credential)
 
 
 def frame_head(first_byte: int, size: int) -> bytes:

@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import base64
+import ssl
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import pytest_asyncio
+from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
 from coordinator_sdk.protocol import auth
-from tests.support.raw_clients import Answer
+from coordinator_sdk.protocol.cluster import Hello, HelloResult
+from coordinator_sdk.protocol.codec import MSGPACK
+from tests.support.certificates import Authority
+from tests.support.raw_clients import Answer, Socket
 from tests.support.users import PASSWORD, Guarded, guarded
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+BASIC = "Basic " + base64.b64encode(f"root:{PASSWORD}".encode()).decode()
+"""A proxy's password that happens to be root's too, so that it would show if it were accepted."""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -28,6 +38,7 @@ class Page:
 
     Attributes:
         cookie: What the browser keeps.
+        proxy_password: The ``Authorization`` header that a proxy passes on; empty for none.
     """
 
     def __init__(self, auth_server: Guarded, origin: str = "") -> None:
@@ -35,6 +46,7 @@ class Page:
         self.host = f"127.0.0.1:{auth_server.member.port}"
         self.origin = origin or f"http://{self.host}"
         self.cookie = ""
+        self.proxy_password = ""
 
     async def login(self, password: str = PASSWORD) -> Answer:
         """Log in, and keep the cookie."""
@@ -50,6 +62,8 @@ class Page:
         found = [("host", self.host)]
         if self.cookie:
             found.append(("cookie", f"other=1; {self.cookie}; last=2"))
+        if self.proxy_password:
+            found.append(("authorization", self.proxy_password))
         if origin:
             found.append(("origin", self.origin))
         if csrf:
@@ -87,9 +101,13 @@ async def test_a_wrong_password_sets_no_cookie(auth_server: Guarded) -> None:
 
 
 @pytest.mark.threat("cross-site-attacks-on-the-dashboard")
-async def test_a_change_by_cookie_needs_a_header_and_our_origin(auth_server: Guarded) -> None:
+@pytest.mark.parametrize("proxy_password", ["", BASIC], ids=["direct", "proxy"])
+async def test_a_change_by_cookie_needs_a_header_and_our_origin(
+    auth_server: Guarded, proxy_password: str
+) -> None:
     """With a cookie, a change needs the header and the member's own origin; a read does not."""
     page = Page(auth_server)
+    page.proxy_password = proxy_password
     await page.login()
     assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 200
     for options in ({"csrf": False}, {"origin": False}, {"csrf": False, "origin": False}):
@@ -104,11 +122,13 @@ async def test_a_change_by_cookie_needs_a_header_and_our_origin(auth_server: Gua
     "origin",
     ["http://evil.example", "null", "http://127.0.0.1:1", "http://127.0.0.1.evil.example", "file:"],
 )
+@pytest.mark.parametrize("proxy_password", ["", BASIC], ids=["direct", "proxy"])
 async def test_cross_origin_use_of_the_cookie_is_rejected(
-    auth_server: Guarded, origin: str
+    auth_server: Guarded, origin: str, proxy_password: str
 ) -> None:
     """A page of another origin can neither write nor open a WebSocket with the cookie."""
     page = Page(auth_server)
+    page.proxy_password = proxy_password
     await page.login()
     page.origin = origin
     assert (await page.request("PUT", "/v1/kv/a", b"3")).status == 403
@@ -119,7 +139,7 @@ async def test_cross_origin_use_of_the_cookie_is_rejected(
 
 async def upgraded(page: Page, headers: list[tuple[str, str]]) -> auth.Identity:
     """Open a WebSocket as a browser does; gives whom the member takes it for."""
-    answer = {name: text for name, text in headers if name in ("cookie",)}
+    answer = {name: text for name, text in headers if name in ("cookie", "authorization")}
     origin = dict(headers).get("origin")
     options: dict[str, Any] = {"additional_headers": answer, "origin": origin}
     async with page.auth_server.member.web_socket(greet=False, **options) as socket:
@@ -128,14 +148,57 @@ async def upgraded(page: Page, headers: list[tuple[str, str]]) -> auth.Identity:
         return found
 
 
-async def test_the_cookie_authenticates_a_same_origin_websocket(auth_server: Guarded) -> None:
+@pytest.mark.parametrize("proxy_password", ["", BASIC], ids=["direct", "proxy"])
+async def test_the_cookie_authenticates_a_same_origin_websocket(
+    auth_server: Guarded, proxy_password: str
+) -> None:
     """The cookie authenticates the dashboard's WebSocket if its origin is the member's own."""
     page = Page(auth_server)
+    page.proxy_password = proxy_password
     await page.login()
     assert (await upgraded(page, page.headers())).user == "root"
     with pytest.raises(InvalidStatus) as refused:
         await upgraded(page, page.headers(origin=False))
     assert refused.value.response.status_code == 403
+
+
+@pytest.mark.threat("unauthenticated-access")
+async def test_a_proxy_password_admits_nobody(auth_server: Guarded) -> None:
+    """The WebSocket opens, so that the page can ask for a login, but nothing is served."""
+    page = Page(auth_server)
+    page.proxy_password = BASIC
+    options: dict[str, Any] = {"additional_headers": {"authorization": BASIC}}
+    async with auth_server.member.web_socket(greet=False, origin=page.origin, **options) as socket:
+        assert (await socket.call(Hello(), HelloResult)).code == "unauthenticated"
+    for page.cookie in ("", "coordinator_session=wrong"):
+        assert (await page.request("GET", "/v1/users")).status == 401
+        assert (await page.request("POST", "/v1/auth/renew")).status in (401, 403)
+
+
+@pytest.mark.medium
+@pytest.mark.threat("unauthenticated-access")
+async def test_a_proxy_password_does_not_unlock_the_proxy_certificate(tmp_path: Path) -> None:
+    """A certificate identifies only a caller who sends no other credential."""
+    authority = Authority(tmp_path)
+    certificate, key = authority.issue("member")
+    context = ssl.create_default_context(cafile=authority.file)
+    context.load_cert_chain(*authority.issue("root"))
+    async with guarded(
+        tmp_path / "data",
+        listen_client_urls=("http://127.0.0.1:0", "https://127.0.0.1:0"),
+        cert_file=certificate,
+        key_file=key,
+        trusted_ca_file=authority.file,
+    ) as server:
+
+        async def greeting(headers: dict[str, str]) -> Any:
+            url = f"wss://127.0.0.1:{server.member.ports[1]}/v1/ws"
+            options: dict[str, Any] = {"subprotocols": [MSGPACK.name], "ssl": context}
+            async with connect(url, additional_headers=headers, **options) as inner:
+                return await Socket(inner, MSGPACK).call(Hello(), HelloResult)
+
+        assert isinstance(await greeting({}), HelloResult)
+        assert (await greeting({"authorization": BASIC})).code == "unauthenticated"
 
 
 @pytest.mark.medium

@@ -170,6 +170,13 @@ async def test_a_v2_write_by_cookie_needs_the_csrf_header(tmp_path: Path) -> Non
         assert (await keys.put("/k", headers=page | {CSRF_HEADER: "1"})).status_code == 201
 
 
+async def test_a_v2_password_takes_precedence_over_the_cookie(tmp_path: Path) -> None:
+    async with guarded(tmp_path, enable_v2=True) as server, Keys(server.member.url) as keys:
+        page = {"cookie": f"{COOKIE}={server.root}"}
+        assert (await keys.put("/k", headers=page, auth=("root", PASSWORD))).status_code == 201
+        assert (await keys.get("/k", headers=page, auth=("root", "wrong"))).status_code == 401
+
+
 @pytest.mark.threat("unauthenticated-access")
 async def test_require_auth_covers_v2(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Until authentication is on, only the member's own machine is served."""
