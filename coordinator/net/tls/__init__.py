@@ -5,7 +5,8 @@ Every second it checks whether the files have changed, and loads them if they ar
 `listener.TlsListener` uses the newest credentials for each connection that it accepts, and answers
 clients that do not speak TLS. After the handshake, `admission.rejection_reason` rejects what
 OpenSSL lets pass: revoked certificates, client certificates on the peer port, and names that are
-not allowed. `names.certificate_names` reads the names in a certificate.
+not allowed. `chains.VerifiedChains` supplies the authorities, which can be revoked too.
+`names.certificate_names` reads the names in a certificate.
 `connections.OpenConnections` tracks the admitted connections, to close them on revocation and to
 report clients whose certificates expire soon.
 """

@@ -15,19 +15,28 @@ from coordinator.net.tls.material import (
     missing_purposes,
     subject_of,
 )
+from coordinator.net.tls.revocation import CertificateId, id_of
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from coordinator.net.tls.material import Material
     from coordinator.net.tls.ports import TlsPort
 
 
-def rejection_reason(port: TlsPort, material: Material, presented: bytes | None) -> str:
+def rejection_reason(
+    port: TlsPort,
+    material: Material,
+    presented: bytes | None,
+    issuers: Sequence[CertificateId] = (),
+) -> str:
     """Return why a connection is rejected; empty if it is admitted.
 
     Args:
         port: The rules of the port.
         material: The contents of the port's files.
         presented: The remote end's certificate in DER, verified by OpenSSL; None if it sent none.
+        issuers: The other certificates of its verified chain.
     """
     if not port.ca_file:
         return ""
@@ -38,15 +47,22 @@ def rejection_reason(port: TlsPort, material: Material, presented: bytes | None)
         with warnings.catch_warnings():
             # Oddities such as a three-letter country code are harmless.
             warnings.simplefilter("ignore")
-            return _refusal(port, material, certificate)
+            return _refusal(port, material, certificate, issuers)
     except ValueError as error:
         return f"its certificate cannot be read: {error}"
 
 
-def _refusal(port: TlsPort, material: Material, certificate: x509.Certificate) -> str:
+def _refusal(
+    port: TlsPort,
+    material: Material,
+    certificate: x509.Certificate,
+    issuers: Sequence[CertificateId],
+) -> str:
     name = subject_of(certificate)
-    if (certificate.issuer.public_bytes(), certificate.serial_number) in material.revoked:
+    if id_of(certificate) in material.revoked:
         return f"the certificate of {name} is revoked"
+    if not material.revoked.isdisjoint(issuers):
+        return f"a CA in the chain of {name} is revoked"
     # A member's certificate is for both purposes; a client's is for only one.
     if port.is_peer and (missing := missing_purposes(certificate, (SERVER, CLIENT))):
         return f"the certificate of {name} is not a member's: it is not for {' and '.join(missing)}"

@@ -19,6 +19,7 @@ from typing import Final
 from cryptography import x509
 
 from coordinator.net.tls.material import notice_of, subject_of
+from coordinator.net.tls.revocation import CertificateId, id_of
 
 CLOSED_PER_TURN: Final = 32
 """Thousands of connections can share a certificate; closing all at once would pause the member."""
@@ -35,7 +36,8 @@ class Presented:
     """What is kept of a remote end's certificate; times are Unix times."""
 
     subject: str
-    issuer_and_serial: tuple[bytes, int]
+    issuer_and_serial: CertificateId
+    issuers: tuple[CertificateId, ...]
     expiry_s: float
     reported_from_s: float
 
@@ -51,8 +53,13 @@ class OpenConnections:
     def __init__(self) -> None:
         self._open: dict[asyncio.Transport, Presented] = {}
 
-    def add(self, transport: asyncio.Transport, presented: bytes) -> None:
-        """Track a connection whose certificate, given in DER, has been admitted."""
+    def add(
+        self,
+        transport: asyncio.Transport,
+        presented: bytes,
+        issuers: tuple[CertificateId, ...] = (),
+    ) -> None:
+        """Track an admitted connection, given its certificate in DER and the rest of its chain."""
         with warnings.catch_warnings():
             # Oddities such as a three-letter country code are harmless.
             warnings.simplefilter("ignore")
@@ -62,7 +69,8 @@ class OpenConnections:
             notice = max(notice_of(certificate), NOTICE_MIN)
             self._open[transport] = Presented(
                 subject_of(certificate),
-                (certificate.issuer.public_bytes(), certificate.serial_number),
+                id_of(certificate),
+                issuers,
                 expiry.timestamp(),
                 math.inf if is_short_lived else (expiry - notice).timestamp(),
             )
@@ -72,12 +80,12 @@ class OpenConnections:
         for transport in [each for each in self._open if each.is_closing()]:
             del self._open[transport]
 
-    def close_revoked(self, revoked: frozenset[tuple[bytes, int]]) -> Counter[str]:
+    def close_revoked(self, revoked: frozenset[CertificateId]) -> Counter[str]:
         """Start to close the connections of revoked certificates; count them by subject."""
         transports = [
             transport
             for transport, presented in self._open.items()
-            if presented.issuer_and_serial in revoked
+            if presented.issuer_and_serial in revoked or not revoked.isdisjoint(presented.issuers)
         ]
         counts = Counter(self._open.pop(transport).subject for transport in transports)
         _abort_in_turns(transports)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.config import ConfigError
 from coordinator.net.tls.admission import rejection_reason
+from coordinator.net.tls.chains import VerifiedChains, can_read_chains
 from coordinator.net.tls.connections import OpenConnections
 from coordinator.net.tls.contexts import client_context, server_context
 from coordinator.net.tls.material import Material, notice_of, read_material, subject_of
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.net.tls.ports import TlsPort
+    from coordinator.net.tls.revocation import CertificateId
 
 logger: Final = logging.getLogger("coordinator.tls")
 
@@ -53,12 +55,16 @@ class TlsCredentials:
         self.failures = 0
         self._wall_s = wall_s
         self._connections = OpenConnections()
+        self._chains = VerifiedChains()
         self._expiring_clients_s: dict[str, float] = {}
         self._checked_stamps = self._stamps()
         self._failed_stamps: tuple[object, ...] | None = None
         """Stamps of files that failed to load once; they may still be being written."""
         self._warned_s: float | None = None
         self._material, self.server, self.client = self._load()
+        if port.crl_file and not can_read_chains(self.server):
+            problem = "cannot be enforced, because this Python does not reveal certificate chains"
+            raise ConfigError([f"{port.flag('crl')}: {problem}; use CPython 3.13 or later"])
         self._warn()
 
     def refresh(self) -> None:
@@ -80,7 +86,8 @@ class TlsCredentials:
         connection = transport.get_extra_info("ssl_object")
         problem = self.rejection_reason(connection)
         if not problem and self.port.ca_file:
-            self._connections.add(transport, connection.getpeercert(binary_form=True))
+            presented = connection.getpeercert(binary_form=True)
+            self._connections.add(transport, presented, self._issuers_of(connection))
         return problem
 
     def expiring_clients_s(self) -> dict[str, float]:
@@ -109,7 +116,14 @@ class TlsCredentials:
             connection: ``ssl_object`` of its transport.
         """
         presented = connection.getpeercert(binary_form=True) if connection else None
-        return rejection_reason(self.port, self._material, presented)
+        try:
+            issuers = self._issuers_of(connection) if connection and presented else ()
+        except ValueError as error:
+            return f"its chain cannot be checked: {error}"
+        return rejection_reason(self.port, self._material, presented, issuers)
+
+    def _issuers_of(self, connection: ssl.SSLObject | ssl.SSLSocket) -> tuple[CertificateId, ...]:
+        return self._chains.issuers_of(connection) if self.port.crl_file else ()
 
     def expiries_s(self) -> dict[str, float]:
         """Return the Unix time at which each kind of file expires."""

@@ -28,7 +28,7 @@ from coordinator.net.tls.issuing import (
     read_pair,
 )
 from coordinator.net.tls.material import common_names_of, hosts_of
-from coordinator.net.tls.revocation import read_lists, revoked_by, with_revoked
+from coordinator.net.tls.revocation import id_of, read_lists, revoked_by, with_revoked
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -196,7 +196,7 @@ class CertificateFolder:
         revoked = revoked_by(self._lists())
         trusted = {each.subject for each in self._certificates(f"{AUTHORITY}.pem")}
         for each in certificates:
-            is_revoked = (each.issuer.public_bytes(), each.serial_number) in revoked
+            is_revoked = id_of(each) in revoked
             if each.issuer in trusted and not is_revoked:
                 raise CannotMake(
                     f"an old CA has issued a certificate to {each.subject.rfc4514_string()}. It "

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from coordinator.config import ConfigError
-from coordinator.net.tls.revocation import read_lists, revoked_by
+from coordinator.net.tls.revocation import CertificateId, read_lists, revoked_by
 from coordinator_sdk.trust import pem_of
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class Material:
     chain: Sequence[x509.Certificate]
     authorities: Sequence[x509.Certificate]
     revocations: Sequence[x509.CertificateRevocationList]
-    revoked: frozenset[tuple[bytes, int]]
+    revoked: frozenset[CertificateId]
 
 
 def read_material(port: TlsPort, now: datetime | None = None) -> Material:
@@ -61,7 +61,7 @@ def read_material(port: TlsPort, now: datetime | None = None) -> Material:
     revocations = reader.revocations(authorities) if port.crl_file else []
     if reader.problems:
         raise ConfigError(reader.problems)
-    return Material(chain, authorities, revocations, revoked_by(revocations))
+    return Material(chain, authorities, revocations, revoked_by(revocations, authorities))
 
 
 class _MaterialReader:

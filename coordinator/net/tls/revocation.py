@@ -18,6 +18,15 @@ if TYPE_CHECKING:
 
 _CRL_PEM: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
 
+CertificateId = tuple[str, int]
+"""A certificate's issuer and serial number. The name is text, because a list may encode it with
+other string types than the certificates do."""
+
+
+def id_of(certificate: x509.Certificate) -> CertificateId:
+    """Return what a list names in order to revoke a certificate."""
+    return certificate.issuer.rfc4514_string(), certificate.serial_number
+
 
 def read_lists(content: bytes) -> list[x509.CertificateRevocationList]:
     """Read any number of lists in PEM, or one in DER.
@@ -30,11 +39,26 @@ def read_lists(content: bytes) -> list[x509.CertificateRevocationList]:
     return [x509.load_der_x509_crl(content)]
 
 
-def revoked_by(lists: Iterable[x509.CertificateRevocationList]) -> frozenset[tuple[bytes, int]]:
-    """Return the issuer and serial number of each revoked certificate."""
-    return frozenset(
-        (crl.issuer.public_bytes(), entry.serial_number) for crl in lists for entry in crl
-    )
+def revoked_by(
+    lists: Iterable[x509.CertificateRevocationList], authorities: Sequence[x509.Certificate] = ()
+) -> frozenset[CertificateId]:
+    """Return the revoked certificates, and the trusted authorities below a revoked one.
+
+    A verified chain ends at its first trusted authority, so it omits the authorities above that.
+    """
+    revoked: set[CertificateId] = set()
+    for crl in lists:
+        issuer = crl.issuer.rfc4514_string()
+        revoked.update((issuer, entry.serial_number) for entry in crl)
+    while revoked:
+        valid = [each for each in authorities if id_of(each) not in revoked]
+        # An authority that was certified anew has a valid certificate of the same name.
+        names = {each.subject for each in authorities} - {each.subject for each in valid}
+        below = [id_of(each) for each in valid if each.issuer in names]
+        if not below:
+            break
+        revoked.update(below)
+    return frozenset(revoked)
 
 
 def with_revoked(

@@ -15,6 +15,7 @@ from coordinator.net.tls.issuing import CLIENT
 from coordinator.net.tls.ports import TlsPort
 from tests.net.peers.member import Machine, connect
 from tests.net.tls.authority import Authority as SigningAuthority
+from tests.net.tls.hierarchy import Hierarchy
 from tests.support.certificates import Authority
 from tests.support.waiting import until
 
@@ -122,21 +123,21 @@ async def test_a_wrong_certificate_is_reported_as_such(
 
 
 @pytest.mark.medium
+@pytest.mark.parametrize("revoked", ["leaf", "lower", "upper"])
 async def test_revocation_closes_the_links_in_both_directions(
-    machine: Machine, tmp_path: Path
+    machine: Machine, tmp_path: Path, revoked: str
 ) -> None:
     """A member stops sending to a revoked peer, and stops receiving from it."""
-    authority = SigningAuthority(tmp_path)
-    ours = TlsCredentials(
-        authority.port("peer", authority.issue("one"), crl_file=authority.revoke())
-    )
-    files = authority.issue("two")
+    company = Hierarchy(tmp_path)
+    root, lists = company.bundle("root"), company.revoke()
+    ours = TlsCredentials(TlsPort("peer", *company.identity("member"), root, crl_file=lists))
+    theirs = TlsCredentials(TlsPort("peer", *company.identity("leaf", "lower", "upper"), root))
     one = await machine.member(1, credentials=ours)
-    two = await machine.member(2, credentials=TlsCredentials(authority.port("peer", files)))
+    two = await machine.member(2, credentials=theirs)
     connect(one, two)
     await one.until_linked(two)
     await two.until_linked(one)
-    authority.revoke(files[0])
+    company.revoke(revoked)
     ours.refresh()
     await until(lambda: not one.network.send(2, b"out") and not two.network.send(1, b"in"))
     assert one.frames == two.frames == []

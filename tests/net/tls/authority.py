@@ -73,7 +73,10 @@ class Authority:
 
 
 def agree(
-    server: ssl.SSLContext, client: ssl.SSLContext, host: str = "localhost"
+    server: ssl.SSLContext,
+    client: ssl.SSLContext,
+    host: str = "localhost",
+    session: ssl.SSLSession | None = None,
 ) -> tuple[ssl.SSLObject, ssl.SSLObject]:
     """Run a TLS handshake in memory.
 
@@ -82,7 +85,7 @@ def agree(
     """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     one = server.wrap_bio(to_server, to_client, server_side=True)
-    two = client.wrap_bio(to_client, to_server, server_hostname=host)
+    two = client.wrap_bio(to_client, to_server, server_hostname=host, session=session)
     ends = [two, one]
     for _ in range(10):
         for end in list(ends):

@@ -21,6 +21,7 @@ from coordinator.cli.coordctl import build_parser
 from coordinator.cli.global_flags import context_of
 from coordinator.net.tls.connections import CLOSED_PER_TURN, REPORTED_MAX, OpenConnections
 from coordinator.net.tls.issuing import CLIENT, new_authority, new_certificate
+from coordinator.net.tls.revocation import id_of
 from coordinator_sdk.protocol.codec import MSGPACK
 from tests.net.tls.authority import Authority
 from tests.support.member import running
@@ -129,7 +130,7 @@ async def test_many_connections_are_closed_in_turns() -> None:
     connections, transports = OpenConnections(), [Transport() for _ in range(10_000)]
     for transport in transports:
         connections.add(transport, certificate.public_bytes(Encoding.DER))
-    revoked = frozenset({(certificate.issuer.public_bytes(), certificate.serial_number)})
+    revoked = frozenset({id_of(certificate)})
     assert connections.close_revoked(revoked) == {"CN=app": len(transports)}
     while transports:
         left = [each for each in transports if not each.is_closed]
