@@ -25,14 +25,15 @@ async def test_a_pause_after_the_load_counts() -> None:
     assert [probe.take(), probe.take()] == [700.0, 0.0]
 
 
-def test_the_manual_shows_the_results_of_every_group() -> None:
+def test_the_pages_show_the_results_of_every_group() -> None:
     """The table is exactly what the stored results generate."""
     outcomes = table.stored()
     assert list(outcomes) == list(pauses.NAMES)
     assert table.section(outcomes) in table.PAGE.read_text()
+    assert table.longest_renewal(outcomes) in table.MANUAL.read_text()
 
 
-def test_the_manual_lists_only_long_pauses() -> None:
+def test_the_table_lists_only_long_pauses() -> None:
     """A long pause of either kind is enough."""
     loads = {"Writes": Pause(900.0, 3.0), "Renewals": Pause(3.0, 900.0), "Short": Pause(3.0, 3.0)}
     section = table.section({"locks": table.Outcome("today", loads)})
@@ -41,7 +42,7 @@ def test_the_manual_lists_only_long_pauses() -> None:
 
 def test_a_run_replaces_only_its_groups(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Checks and smaller runs record nothing, and a check fails until a long pause is stated."""
-    for name in ("PAGE", "RESULTS"):
+    for name in ("PAGE", "MANUAL", "RESULTS"):
         monkeypatch.setattr(table, name, Path(shutil.copy(getattr(table, name), tmp_path)))
     outcome = table.Outcome("today", {"A new load": Pause(900.0, 3.0)})
     monkeypatch.setattr(pauses, "measure", lambda group, part: outcome)

@@ -33,7 +33,7 @@ def test_a_container_serves_and_restarts(docker: Node) -> None:
         return docker.path("/tmp/page").read_text(encoding="utf-8")
 
     assert "<html" in page("").lower()
-    assert '<h1 id="locks">' in page("manual/docs/reference/locks.html")
+    assert '<h1 id="locks">' in page("manual/docs/guide/locks.html")
     check_dashboard_licenses(page(LICENSES))
     check_manual_licenses(page(f"manual/{LICENSES}"))
     assert docker.run("docker exec member id -u") == "10001"

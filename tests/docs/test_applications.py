@@ -61,7 +61,7 @@ def test_a_worker_waits_for_the_cluster(
 ) -> None:
     """It starts while the coordinator is down, and works once that is back."""
     name = "patient_worker.py"
-    (tmp_path / name).write_text(blocks(repository / "docs/concepts.md")[name])
+    (tmp_path / name).write_text(blocks(repository / "docs/reference/client.md")[name])
     environment = {**os.environ, "COORDINATOR_ENDPOINTS": server.url}
     environment["PYTHONPATH"] = str(repository / "sdk")
     server.kill()

@@ -1,4 +1,4 @@
-"""The short examples of the user guide run as printed.
+"""The short examples of the user guide and its reference pages run as printed.
 
 Python blocks without a file name run in the page's order on one new server, and share their
 variables. They may use ``await``, and a connected ``client``. A block that imports the synchronous
@@ -11,7 +11,6 @@ import inspect
 import os
 import re
 
-import httpx
 import pytest
 
 from coordinator_sdk import Client
@@ -20,10 +19,18 @@ from tests.docs.programs import run
 
 PAGES = (
     "concepts",
+    "guide/services",
+    "guide/locks",
+    "guide/elections",
+    "guide/topics",
+    "glossary",
+    "reference/client",
+    "reference/processes",
     "reference/services",
     "reference/locks",
     "reference/elections",
     "reference/topics",
+    "reference/consumers",
 )
 EXAMPLE = re.compile(r"^```python\n(.*?)^```\n(?:\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 
@@ -55,16 +62,3 @@ async def test_the_examples_run_and_print_what_the_page_shows(
                     printed = capsys.readouterr().out
                 if expected:
                     assert printed == expected, source
-
-
-async def test_a_route_returns_discovered_instances(repository, coordinator_client):
-    page = (repository / "docs/reference/services.md").read_text(encoding="utf-8")
-    (source,) = [source for source, _ in EXAMPLE.findall(page) if "FastAPI()" in source]
-    variables = {"client": coordinator_client}
-    await execute(source, variables)
-    async with (
-        coordinator_client.services.register("orders", address="127.0.0.1", port=8080),
-        httpx.AsyncClient(transport=httpx.ASGITransport(variables["app"])) as http,
-    ):
-        response = await http.get("http://app/instances")
-    assert response.json() == [{"address": "127.0.0.1", "port": 8080}]

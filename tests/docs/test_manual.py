@@ -58,7 +58,9 @@ def test_the_navigation_keeps_the_groups_of_the_contents() -> None:
     sections = ChainMap(*navigation([], {"Server": [Path("generated.md")]}))
     groups = ChainMap(*sections["Reference"])
     core = ("services", "locks", "elections", "topics")
-    assert {f"docs/reference/{name}.md" for name in core} <= set(places(sections["User guide"]))
+    guide = ["docs/getting-started.md", "docs/concepts.md", *(f"docs/guide/{n}.md" for n in core)]
+    assert list(places(sections["User guide"])) == guide
+    assert {f"docs/reference/{name}.md" for name in core} <= set(groups["Main features"])
     assert "docs/reference/sdk.md" in groups["Python SDK"]
     assert {"docs/reference/settings.md", "generated.md"} <= set(groups["Server"])
     assert "sdk/typescript/README.md" in groups["Interfaces"]

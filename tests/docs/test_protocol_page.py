@@ -69,20 +69,6 @@ def test_the_console_script_subscribes(
             publish(server, topic, b"new")
 
 
-def test_the_short_python_subscriber(
-    server: CoordinatorProcess, repository: Path, tmp_path: Path
-) -> None:
-    """It prints stored and new messages."""
-    program = blocks(repository / "docs/getting-started.md")["listen.py"]
-    program = program.replace("127.0.0.1:2379", server.url.removeprefix("http://"))
-    topic = f"orders.{uuid4().hex}"
-    publish(server, topic, b"stored")
-    with Background(tmp_path, dict(os.environ), "-c", program) as subscriber:
-        subscriber.until(f"{topic} stored")
-        publish(server, topic, b"new")
-        assert subscriber.until("new") == f"{topic} new\n"
-
-
 def test_the_subscriber_gets_no_false_gap(repository: Path) -> None:
     """It was connected while other topics were forgotten, and then subscribes again."""
     definitions, _, _ = blocks(repository / "docs/reference/subscriptions.md")[

@@ -61,7 +61,7 @@ def test_a_service_is_called_by_name(
             self.end_headers()
             self.wfile.write(f"100 at {self.path}".encode())
 
-    files_of(repository / "docs/reference/services.md", tmp_path)
+    files_of(repository / "docs/guide/services.md", tmp_path)
     with ThreadingHTTPServer(("127.0.0.1", 0), Payments) as http, Client(server.url) as client:
         threading.Thread(target=http.serve_forever, daemon=True).start()
         port = http.server_address[1]
@@ -145,7 +145,7 @@ def test_the_program_about_shared_locks_runs(
 ) -> None:
     """Two readers enter while the writer still has the lock, and see what it wrote."""
     files = files_of(repository / "docs/reference/locks.md", tmp_path)
-    assert files == ["fenced.py", "readers.py", "transfer.py"]
+    assert files == ["readers.py", "transfer.py"]
     lines = run(tmp_path, environment, "readers.py").splitlines()
     assert sorted(lines) == ["one reads b'new prices'", "two reads b'new prices'"]
 
@@ -301,13 +301,43 @@ def test_without_a_server_the_error_says_what_to_do(
         assert "make run" in last
 
 
-def test_the_stale_token_is_refused(
+def test_the_first_program_of_the_concepts_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """In the program about fencing, the write with the stale token is the one refused."""
-    assert "fenced.py" in files_of(repository / "docs/reference/locks.md", tmp_path)
-    printed = run(tmp_path, environment, "fenced.py")
-    assert re.findall("True|False", printed) == ["True", "True", "False"]
+    """It reads the key that it has written."""
+    files_of(repository / "docs/concepts.md", tmp_path)
+    assert run(tmp_path, environment, "hello.py") == "b'hello'\n"
+
+
+def test_the_subscriber_resumes_after_a_crash(
+    server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
+) -> None:
+    """Its next run begins with the message that was published while it was down."""
+    files_of(repository / "docs/guide/topics.md", tmp_path)
+    with Client(server.url) as client, client.kv.watch("audit/checkpoint") as saves:
+        client.topics.publish("payments.received", "first")
+        with Background(tmp_path, environment, "audit.py") as program:
+            program.until("first")
+            next(saves)  # It saves once the subscription is open, and then after the message.
+            next(saves)
+        client.topics.publish("payments.received", "second")
+        with Background(tmp_path, environment, "audit.py") as program:
+            assert program.until("second") == "second\n"
+
+
+def test_a_synchronous_route_writes_under_its_lock(
+    server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
+) -> None:
+    """The dependency holds the lock while the route runs."""
+    files_of(repository / "docs/howto/fastapi.md", tmp_path)
+    port = free_port()
+    arguments = ("-m", "uvicorn", "restock:app", "--port", str(port))
+    with Background(tmp_path, environment, *arguments) as service, Client(server.url) as client:
+        service.until("Uvicorn running")
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/restock", data=b"").close()
+        stock = client.kv.get("stock/7")
+        assert stock is not None
+        assert stock.value == b"10"
 
 
 def test_the_cron_job_runs_once(
@@ -370,7 +400,7 @@ def test_a_leadership_is_handed_over(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The leader that is asked to leave resigns, and the waiting candidate leads."""
-    assert "handover.py" in files_of(repository / "docs/reference/elections.md", tmp_path)
+    assert "handover.py" in files_of(repository / "docs/howto/hand-over.md", tmp_path)
     assert run(tmp_path, environment, "handover.py").splitlines() == [
         "first leaves: deploy",
         "second leads",
@@ -381,7 +411,7 @@ def test_a_deposed_leader_campaigns_again(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The program about elections leads again after its session has ended."""
-    files_of(repository / "docs/reference/elections.md", tmp_path)
+    files_of(repository / "docs/guide/elections.md", tmp_path)
     script = tmp_path / "scheduler.py"  # Other tests use the page's name on the same server.
     script.write_text(script.read_text().replace('"scheduler"', '"deposed"'))
     with Background(tmp_path, environment, script.name) as program, Client(server.url) as client:
@@ -412,7 +442,8 @@ def test_the_watch_resumes_where_it_stopped(
 def test_getting_started(repository: Path, tmp_path: Path, environment: dict[str, str]) -> None:
     """The service registers itself, takes an order, and the second worker follows the first."""
     names = files_of(repository / "docs/getting-started.md", tmp_path)
-    assert names == ["orders.py", "order.py", "console.js", "listen.py", "worker.py", "curl.sh"]
+    assert names == ["orders.py", "order.py", "console.js", "worker.py"]
+    assert "curl.sh" in files_of(repository / "docs/reference/http.md", tmp_path)
     environment["PORT"] = str(port := free_port())
     with (
         Background(tmp_path, environment, "orders.py") as service,

@@ -37,6 +37,8 @@ from tests.support.formats import new_machine
 
 HERE = Path(__file__).parent
 SECTION = re.compile(r"^### (.+)\n((?:(?!#).*\n)+)", re.MULTILINE)
+ROW = re.compile(r"^\| \[(.+)\]\((.+)#(.+)\) \| `(test_\w+\.py)` \|$", re.MULTILINE)
+"""A guarantee that another page states: its title, that page, the anchor, and a file of tests."""
 MARK = re.compile(r"pytest\.mark\.guarantee\('(.+)'\)")
 LINK = re.compile(r"\]\(.*?\)")
 FIGURE = re.compile(r"\d(?:[\d,.]*\d)?(?: (?:ms|s|min|h|KiB|MiB|GiB|%)(?!\w))?")
@@ -111,10 +113,26 @@ def figures() -> dict[str, list[str]]:
     }
 
 
+def name_of(title: str) -> str:
+    return title.lower().replace(" ", "-")
+
+
+def sections(page: Path) -> list[tuple[str, str]]:
+    """Return the anchor and the text of each third-level section of a page."""
+    text = page.read_text(encoding="utf-8")
+    return [(name_of(title), body) for title, body in SECTION.findall(text)]
+
+
+def rows(repository: Path) -> list[tuple[str, str, str, str]]:
+    return ROW.findall((repository / "docs" / "guarantees.md").read_text(encoding="utf-8"))
+
+
 def documented(repository: Path) -> list[tuple[str, str]]:
-    """Return the name and the text of each guarantee; its name is the anchor of its heading."""
-    page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
-    return [(title.lower().replace(" ", "-"), text) for title, text in SECTION.findall(page)]
+    """Return the name and the text of each guarantee, on this page or where its row links to."""
+    found = sections(repository / "docs" / "guarantees.md")
+    for title, page, anchor, _ in rows(repository):
+        found.append((name_of(title), dict(sections(repository / "docs" / page))[anchor]))
+    return found
 
 
 def test_the_documented_figures_match_the_code(repository: Path):
@@ -129,6 +147,13 @@ def test_every_guarantee_has_its_tests(repository: Path):
     """Each guarantee has a unique name and tests marked with it, and no test has another name."""
     names = [name for name, _ in documented(repository)]
     assert sorted(names) == sorted({name for name, _ in guarantee_tests()})
+
+
+def test_each_row_names_a_test_of_its_guarantee(repository: Path):
+    """The file in a row of the table has a test that is marked with the row's guarantee."""
+    assert rows(repository)
+    for title, _, _, file in rows(repository):
+        assert f'@pytest.mark.guarantee("{name_of(title)}")' in (HERE / file).read_text(), title
 
 
 def guarantee_tests() -> Iterator[tuple[str, Test]]:

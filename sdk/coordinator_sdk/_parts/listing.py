@@ -56,7 +56,7 @@ class Grants(Listing[InfoT]):
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> InfoT:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.

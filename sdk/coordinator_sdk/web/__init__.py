@@ -147,11 +147,11 @@ class coordinated(ExplainsAttributes):
                 time. In a mapping, each key is the name of a job, which runs only once, regardless
                 of the version.
             leader_only: Asynchronous functions that run in one process of the fleet at a time, for
-                as long as the application runs. If that process is disconnected, they are cancelled
+                as long as the application runs. If that process is disconnected, they are canceled
                 and another process takes over. A function that raises is restarted, even if it
                 raises `CancelledError`. If a function returns, the next process runs it, and this
                 one runs it again only if it was asked to leave. A function that starts a scheduler
-                must therefore keep running, and stop it when cancelled. In a mapping, each key is
+                must therefore keep running, and stop it when canceled. In a mapping, each key is
                 the name of the election.
             required: Whether startup fails without the cluster. Otherwise an application with
                 ``once`` functions waits for the cluster, and other applications start without it.

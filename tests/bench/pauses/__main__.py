@@ -1,7 +1,7 @@
 """``python -m tests.bench.pauses [--check] [groups...]``: measure the pauses at the limits.
 
 Each group of loads runs on a new member. A run at full size replaces the rows of its groups in
-docs/reference/settings.md. tests/bench/README.md explains the method.
+tests/bench/RESULTS.md. tests/bench/README.md explains the method.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ GROUPS: dict[str, Callable[[Driver], Loads]] = {
 NAMES = (*GROUPS, "leadership")
 """All groups. The last one needs no server."""
 FACTOR_MAX = 2
-"""With ``--check``, a pause above the goal may be this many times as long as the manual states."""
+"""With ``--check``, a pause above the goal may be this many times as long as the table states."""
 
 
 async def _run(server: Server, group: str, part: int) -> dict[str, Pause]:
@@ -70,7 +70,7 @@ def measure(group: str, part: int) -> table.Outcome:
 
 
 def understated(measured: table.Outcome, stated: table.Outcome | None) -> list[str]:
-    """Return the loads whose pauses exceed the goal, and far exceed what the manual states."""
+    """Return the loads whose pauses exceed the goal, and far exceed what the table states."""
     stated_pauses = {} if stated is None else stated.pauses
     titles = []
     for title, pause in measured.pauses.items():

@@ -1,4 +1,4 @@
-"""Keeps the latest results of each group of loads, and writes them into the manual."""
+"""Keeps the latest results of each group of loads, and writes them into the pages."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ from msgspec import Struct
 from tests.bench.pauses.bystander import Pause
 from tests.bench.report import ROOT, replaced
 
-PAGE = ROOT / "docs" / "reference" / "settings.md"
+PAGE = ROOT / "tests" / "bench" / "RESULTS.md"
+MANUAL = ROOT / "docs" / "reference" / "settings.md"
+"""The page that states only the longest pause of renewals."""
 RESULTS = Path(__file__).with_name("results.json")
 BEGIN = "<!-- pauses: written by `python -m tests.bench.pauses` -->"
 END = "<!-- end of pauses -->"
 GOAL_MS = 250
-"""The manual lists only the loads with a longer pause. Shorter ones are far below any TTL."""
+"""The table lists only the loads with a longer pause. Shorter ones are far below any TTL."""
 
 
 class Outcome(Struct):
@@ -57,7 +59,16 @@ def section(outcomes: dict[str, Outcome]) -> str:
     return "\n".join([BEGIN, "", facts, "", *header, *rows, "", END])
 
 
+def longest_renewal(outcomes: dict[str, Outcome]) -> str:
+    """Return the generated part of the manual."""
+    loads = [load for outcome in outcomes.values() for load in outcome.pauses.items()]
+    title, pause = max(loads, key=lambda load: load[1].renewal_ms)
+    text = f'The longest pause of renewals was {pause.renewal_ms:,.0f} ms, in the load "{title}".'
+    return "\n".join([BEGIN, "", text, "", END])
+
+
 def store(outcomes: dict[str, Outcome]) -> None:
-    """Replace the stored results and the page's table."""
+    """Replace the stored results, the table, and the manual's figure."""
     RESULTS.write_bytes(msgspec.json.format(msgspec.json.encode(outcomes)) + b"\n")
     PAGE.write_text(replaced(PAGE.read_text(), section(outcomes)))
+    MANUAL.write_text(replaced(MANUAL.read_text(), longest_renewal(outcomes)))

@@ -31,24 +31,27 @@ def _copy_example(site: Site, name: str) -> None:
 
 
 def tutorial(site: Site) -> Iterator[None]:
-    """The tutorial's service and worker, and the patient worker."""
+    """The tutorial's service and worker, the patient worker, and the subscriber that resumes."""
     url = site.asgi("orders", "getting-started")
     worker = site.printed("getting-started", "worker.py")
-    billing = site.printed("concepts", "patient_worker.py")
+    billing = site.printed("reference/client", "patient_worker.py")
+    audit = site.printed("guide/topics", "audit.py")
     for step in itertools.count():
         site.lists("orders")
         accepts(f"{url}/orders/item-{step}")
         worker.prints(f"item-{step}")
         billing.prints(f"item-{step}")
+        site.client.topics.publish("payments.received", f"payment-{step}")
+        audit.prints(f"payment-{step}")
         yield
 
 
 def elections(site: Site) -> Iterator[None]:
     """A synchronous leader and a candidate of each kind; `reference` has the asyncio leader."""
-    leader = site.printed("reference/elections", "sync_scheduler.py")
+    leader = site.printed("guide/elections", "sync_scheduler.py")
     leader.prints("leading")
-    site.printed("reference/elections", "sync_scheduler.py")
-    site.printed("reference/elections", "scheduler.py")
+    site.printed("guide/elections", "sync_scheduler.py")
+    site.printed("guide/elections", "scheduler.py")
     while True:
         block_until("two candidates", lambda: site.client.elections.get("scheduler").waiting == 2)
         site.sees_writes("jobs/next")
@@ -57,7 +60,7 @@ def elections(site: Site) -> Iterator[None]:
 
 def reference(site: Site) -> Iterator[None]:
     """The programs of the reference pages."""
-    site.printed("reference/elections", "scheduler.py")
+    site.printed("guide/elections", "scheduler.py")
     site.printed("reference/groups", "shards.py")
     site.printed("reference/services", "drain.py")
     checkout = site.printed("reference/config", "checkout.py")

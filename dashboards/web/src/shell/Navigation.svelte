@@ -57,7 +57,9 @@
       </ul>
     </div>
   {/if}
-  <p class="help small"><a href="/manual/">Manual</a> · <a href="/docs">HTTP API</a></p>
+  <p class="help small">
+    <a href="/manual/docs/getting-started.html">Guide</a> · <a href="/manual/">Manual</a> · <a href="/docs">HTTP API</a>
+  </p>
   <div class="who">
     {#if session.user}
       <span class="name">{session.user}</span>

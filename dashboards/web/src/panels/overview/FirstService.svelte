@@ -31,7 +31,8 @@
       <p class="dim">
         The instance stays registered until you press <kbd>Ctrl</kbd> <kbd>C</kbd>. In a source checkout, use
         <code>.venv/bin/coordctl</code>. For Python, see the
-        <a href="/manual/docs/getting-started.html">tutorial</a>.
+        <a href="/manual/docs/getting-started.html">tutorial</a> and the
+        <a href="/manual/docs/guide/services.html">guide to services</a>.
       </p>
     </div>
   </Card>
