@@ -300,7 +300,7 @@ class Consumers:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> ConsumerGroupInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -2593,7 +2593,7 @@ class Locks:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> LockInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -2762,7 +2762,7 @@ class Semaphores:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> SemaphoreInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -2823,7 +2823,7 @@ class Elections:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> ElectionInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -3000,7 +3000,7 @@ class Jobs:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> JobInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -3080,7 +3080,7 @@ class Groups:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> GroupInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -3926,7 +3926,7 @@ class Schedules:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> ScheduleInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -4004,7 +4004,7 @@ class Latches:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> LatchInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -4057,7 +4057,7 @@ class RateLimits:
         serializable: bool = False,
         max_staleness: Duration = 0,
     ) -> LimitInfo:
-        """Read its state: the holders, the waiters in queue order, and how past runs ended.
+        """Read its current state, such as who holds it and who is waiting.
 
         Args:
             name: Name of the lock, semaphore, election, job or schedule.
@@ -4905,6 +4905,8 @@ class Client:
         this method, the client does not wait for that handler. The remaining shutdown takes at most
         about a second. Just after a database failover has cost the client its locks, their holders
         also get up to a tenth of the TTL to stop, within the grace period.
+
+        Canceling this call ends the grace period, but the remaining shutdown still completes.
 
         Args:
             grace: The grace period in seconds; by default the client's.
