@@ -125,14 +125,12 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     "docs/glossary.md": ((r"^(?=## Services and topics)", GLOSSARY),),
     "docs/reference/coordctl.md": ((r"^(?=\| `session` )", COMMANDS),),
     "docs/reference/permissions.md": ((r"^(?=\| \[Cluster bootstrap\])", PERMISSIONS),),
-    "docs/howto/upgrade.md": (
-        (rf"^\| {FORMAT} \| [^|]+ \| ", "[Widgets](../reference/widgets.md), "),
-    ),
     "CHANGELOG.md": (
         (
             r"\A(?:.*\n)*?## \d(?:.*\n)*?(?=\n## )",
             "\n### Widgets\n\n- About: `client.widgets`, `coordctl widget`.\n",
         ),
+        (rf"^\| {FORMAT} \| ", "[Widgets](docs/reference/widgets.md), "),
     ),
 }
 """For each file, pairs of a regular expression and the text to insert after its last match."""

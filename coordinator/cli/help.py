@@ -173,7 +173,8 @@ class HelpfulParser(argparse.ArgumentParser):
             formatter.add_text(
                 f"For global flags, such as --endpoints and --user, see {program} --help"
             )
-        formatter.add_text(self.epilog)
+        for paragraph in (self.epilog or "").split("\n\n"):
+            formatter.add_text(paragraph)
         return formatter.format_help()
 
     def _add_commands(self, formatter: Formatter, commands: Any) -> None:

@@ -9,7 +9,7 @@ import yaml
 from coordinator.cli.server import memory_limit
 from coordinator.config import Config, resolve
 from coordinator.config.engines import SMALLER
-from tests.bench.capacity.page import PAGE, RESULTS, formula, render
+from tests.bench.capacity.page import DETAILS, PAGE, RESULTS, formula, render, render_peaks
 from tests.bench.report import ROOT
 
 RESULT = json.loads(RESULTS.read_text())
@@ -29,6 +29,7 @@ def requested(spec: Any, resource: str) -> int:
 def test_the_page_and_the_warning_use_the_measurements() -> None:
     """Neither can drift from the recorded results."""
     assert render(RESULT) in PAGE.read_text()
+    assert render_peaks(RESULT) in DETAILS.read_text()
     assert MEMORY.base == memory_limit.BASE_BYTES
     assert MEMORY.factor == memory_limit.BYTES_PER_QUOTA_BYTE
     assert BACKUP.base == 0, "the page shows no fixed part for a backup"

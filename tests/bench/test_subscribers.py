@@ -15,8 +15,8 @@ from tests.bench.subscribers.conditions import this_machine
 from tests.bench.subscribers.gaps import Gap, stages
 from tests.bench.subscribers.goals import missed_goals
 from tests.bench.subscribers.page import (
+    DETAILS,
     PAGES,
-    SIZING_PAGE,
     cells,
     including,
     recorded,
@@ -101,7 +101,7 @@ def test_the_page_shows_the_recorded_results() -> None:
     """No figure is typed by hand."""
     for page, scenarios in PAGES.items():
         assert section(recorded(), scenarios) in page.read_text(encoding="utf-8")
-    assert sizing_section(recorded()) in SIZING_PAGE.read_text(encoding="utf-8")
+    assert sizing_section(recorded()) in DETAILS.read_text(encoding="utf-8")
 
 
 def test_the_stages_of_a_delivery_add_up() -> None:

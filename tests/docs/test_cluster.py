@@ -55,7 +55,7 @@ def test_members_form_a_cluster_by_a_token(repository: Path, tmp_path: Path) -> 
     """Members that meet at a token of a running coordinator form a cluster."""
     if shutil.which("curl") is None:
         pytest.skip("curl is not installed")
-    block = blocks(repository / "docs/howto/cluster.md")["discovery.sh"]
+    block = blocks(repository / "docs/reference/cluster-bootstrap.md")["discovery.sh"]
     with running() as server:
         block = block.replace("http://127.0.0.1:2379", server.url)
         ports = (12479, 22479, 32479)

@@ -53,7 +53,7 @@ def test_chat_rooms(
     def heard(user: ClientConnection) -> str:
         return json.loads(user.recv())["text"]
 
-    program = blocks(repository / "docs/howto/fastapi.md")["chat.py"]
+    program = blocks(repository / "docs/howto/browser.md")["chat.py"]
     with (
         serving(program, "uvicorn --fd {}", tmp_path, server.url) as address,
         Client(server.url) as client,

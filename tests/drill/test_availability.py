@@ -125,21 +125,16 @@ def test_a_longer_gap_is_reported_and_marked(tmp_path: Path) -> None:
     page = tmp_path / PAGE.name
     before = PAGE.read_text(encoding="utf-8")
     page.write_text(before, encoding="utf-8")
-    details = tmp_path / "details.md"
-    details.write_text(BEGIN + END, encoding="utf-8")
-    write_page(report, page, details)
-    all_rows = details.read_text(encoding="utf-8")
-    assert "| direct | 0 (1) | **1.1 (1.0)** |" in all_rows
-    assert "| HAProxy | 0 (0) | 1.0 (1.0) |" in all_rows
+    write_page(report, page)
     after = page.read_text(encoding="utf-8")
-    (worst,) = (line for line in after.splitlines() if line.startswith("| leader pause | 0 (1) |"))
-    assert "| n/a | **1.7 (1.0)** | 1.0 (1.0) |" in worst
+    assert "| direct | 0 (1) | **1.1 (1.0)** |" in after
+    assert "| HAProxy | 0 (0) | 1.0 (1.0) |" in after
     assert after.split(BEGIN)[0] == before.split(BEGIN)[0]
     assert after.split(END)[1] == before.split(END)[1]
-    write_page({**report, "errors": ["etcd-1ms: it did not start"]}, page, details)
+    write_page({**report, "errors": ["etcd-1ms: it did not start"]}, page)
     assert "etcd-1ms" in page.read_text(encoding="utf-8")
     with pytest.raises(SystemExit):
-        write_page({**report, "rows": []}, page, details)
+        write_page({**report, "rows": []}, page)
 
 
 def test_goals_apply_to_valid_trials_of_nearby_clients_with_a_standby() -> None:

@@ -52,7 +52,19 @@ def add(command_set: CommandSet) -> None:
         "who holds those resources. `lock force-release <name> --reason <why>` forcibly releases "
         "the lock. To acquire a lock named ls, show, why, release or force-release, use `lock "
         "--name`. If ETCDCTL_API=3 is set in the environment, the lock is stored as a key, as it "
-        "is in etcdctl, and the exit code is 1 if the command fails."
+        "is in etcdctl, and the exit code is 1 if the command fails.\n\n"
+        "To run the command as another user, prefer setpriv, because wrappers that keep running "
+        "have limits. A step can get SIGTERM twice under `runuser -u`, `timeout` and `uv run`, "
+        "and under `sudo` without a terminal. `su` kills its child 2 s after SIGTERM, whatever "
+        "--kill-after says. After Ctrl-C on `sudo su`, coordctl can exit while a step is still "
+        "running. After a hangup, coordctl waits for a daemon that was started with `nohup su` "
+        "and handles SIGHUP.\n\n"
+        "If a signal was ignored when coordctl started, the child ignores it too, so `nohup "
+        "coordctl lock migration -- ./migrate.sh &` survives a hangup. SIGINT is the exception, "
+        "so that a script can stop a background coordctl with it. If a signal ends a script, a "
+        "process that ignores the signal, as `nohup daemon &` ignores SIGHUP, keeps running "
+        "without the lock, unless the signal is SIGTERM. macOS does not report ignored signals, "
+        "so coordctl waits for that process too."
     )
     add_flag = parser.add_argument
     add_flag("--name", help="name of the lock; all arguments then form the command")

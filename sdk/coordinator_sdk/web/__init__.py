@@ -98,6 +98,22 @@ class coordinated(ExplainsAttributes):
 
         async with database, orders(app):
             yield
+
+    With several workers, prefer ``coordctl run``. Without it, under uvicorn, gunicorn, hypercorn
+    and granian, one worker owns the registration, and hands it to another when it stops. This has
+    these limits:
+
+    - `registration` works only in that worker. Call its ``update()`` in every worker, and use
+      ``client.services.set_status()`` instead of its ``drain()``.
+    - The instance leaves traffic temporarily if no worker takes over within a second, or a third of
+      ``drain`` if that is shorter. It also does so when hypercorn reloads, and when gunicorn
+      reloads with ``--user``, with ``--reuse-port`` or on a system other than Linux.
+    - If uvicorn or gunicorn replaces its last worker, the instance stays listed for up to its
+      ``ttl``, and requests wait at its port. Calls by name avoid it, even by changing zones, unless
+      that would more than double the load of the other servers. This assumes that each zone makes
+      calls in proportion to the weight of its servers.
+    - Calls can time out if hypercorn reloads during a long request, or gunicorn recycles its only
+      worker. Keep the instance in ``maintenance`` while you reload such a server.
     """
 
     @shows_usage('FastAPI(lifespan=coordinated(service="orders", port=8000))')

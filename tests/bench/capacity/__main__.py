@@ -9,7 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.bench.capacity.page import PAGE, RESULTS, render
+from tests.bench.capacity.page import DETAILS, PAGE, RESULTS, render, render_peaks
 from tests.bench.capacity.peaks import measure
 from tests.bench.measure import machine_facts
 from tests.bench.report import ROOT, replaced
@@ -35,6 +35,7 @@ def main() -> None:
     }
     RESULTS.write_text(json.dumps(result, indent=2) + "\n")
     PAGE.write_text(replaced(PAGE.read_text(), render(result)))
+    DETAILS.write_text(replaced(DETAILS.read_text(), render_peaks(result)))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Derives the formulas from the measurements, and renders them for the sizing page."""
+"""Derives the formulas from the measurements, and renders both for the pages."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from tests.bench.report import ROOT
 
 PAGE = ROOT / "docs/howto/sizing.md"
+DETAILS = ROOT / "tests/bench/RESULTS.md"
 RESULTS = Path(__file__).with_name("results.json")
 BASE_STEP_BYTES = 256 << 20
 QUOTAS = (256 << 20, 512 << 20, 2 << 30)
@@ -37,7 +38,7 @@ def formula(result: dict[str, Any], figure: str) -> Formula:
 
 
 def render(result: dict[str, Any]) -> str:
-    """Return the generated part of the page."""
+    """Return the formulas, for the sizing page."""
     memory, disk, backup = (formula(result, name) for name in ("memory", "disk", "backup"))
     lines = [
         "<!-- capacity: written by `python -m tests.bench.capacity` -->",
@@ -54,9 +55,13 @@ def render(result: dict[str, Any]) -> str:
     for quota in QUOTAS:
         sizes = (quota, memory.at(quota), disk.at(quota), backup.factor * quota)
         lines.append("| " + " | ".join(f"{size / (1 << 30):g} GiB" for size in sizes) + " |")
-    lines += [
-        "",
-        "The formulas extrapolate the steepest growth among these peaks, rounded up:",
+    return "\n".join([*lines, "", "<!-- end of capacity -->"])
+
+
+def render_peaks(result: dict[str, Any]) -> str:
+    """Return the measurements, for the benchmark results."""
+    lines = [
+        "<!-- peaks: written by `python -m tests.bench.capacity` -->",
         "",
         "| Value size | Data | Memory | Memory with catch-up | Data directory | Backup |",
         "| --- | --- | --- | --- | --- | --- |",
@@ -71,4 +76,4 @@ def render(result: dict[str, Any]) -> str:
         f"Measured on {result['date']}, with three members sharing "
         f"{machine['cores']} cores of {machine['cpu']} ({machine['python']})."
     )
-    return "\n".join([*lines, "", facts, "", "<!-- end of capacity -->"])
+    return "\n".join([*lines, "", facts, "", "<!-- end of peaks -->"])

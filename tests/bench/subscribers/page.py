@@ -1,4 +1,4 @@
-"""The tables that this benchmark writes: end users on the performance page, the rest in detail."""
+"""This benchmark's tables: latency on the performance page, the rest in RESULTS.md."""
 
 from __future__ import annotations
 
@@ -12,13 +12,15 @@ from tests.bench.subscribers.holder import LOCKS
 from tests.bench.subscribers.scenarios import OUTAGE_SECONDS, PLANNED, RESTARTS, Result
 from tests.bench.verdicts import verdict
 
+DETAILS = ROOT / "tests" / "bench" / "RESULTS.md"
 PAGES = {
-    ROOT / "docs" / "performance.md": ("latency", *RESTARTS),
-    ROOT / "tests" / "bench" / "RESULTS.md": ("wildcard", "relay", "idle"),
+    ROOT / "docs" / "performance.md": ("latency",),
+    DETAILS: (*RESTARTS, "wildcard", "relay", "idle"),
 }
-SIZING_PAGE = ROOT / "docs" / "howto" / "sizing.md"
 BEGIN = "<!-- subscribers: written by `python -m tests.bench.subscribers` -->"
 END = "<!-- end of subscribers -->"
+SIZING_BEGIN = "<!-- spare CPU: written by `python -m tests.bench.subscribers` -->"
+SIZING_END = "<!-- end of spare CPU -->"
 RECORDED = Path(__file__).with_name("results.json")
 RUNS_KEPT = 3
 BUSY_PERCENT = 20
@@ -68,15 +70,21 @@ def including(runs: list[Result], new: Result) -> list[Result]:
 
 
 def section(results: Results, scenarios: Iterable[str]) -> str:
-    """Return a table for each of these scenarios, between the markers."""
+    """Return a table for each of these scenarios, between the markers.
+
+    A table's conditions precede it, unless they are those of the table before.
+    """
     lines = [BEGIN, ""]
     previous = ""
     for scenario in scenarios:
         sides = results.get(scenario, {})
         ours = sides.get("ours")
         if ours and (nats := comparable(sides.get("nats", []), ours[-1])):
-            lines += [*_table(scenario, ours, nats), "", _conditions(ours, nats, previous), ""]
-            previous = _machine(ours[-1])
+            conditions = _conditions(ours, nats)
+            if conditions != previous:
+                lines += [conditions, ""]
+            lines += [*_table(scenario, ours, nats), ""]
+            previous = conditions
         else:
             lines += [f"The scenario `{scenario}` has no comparable runs of both systems.", ""]
     return "\n".join([*lines, END])
@@ -86,7 +94,7 @@ def sizing_section(results: Results) -> str:
     """Return Coordinator's planned restarts, with a column for each size, between the markers."""
     columns = {name: runs for name in PLANNED if (runs := results.get(name, {}).get("ours"))}
     if not columns:
-        return f"{BEGIN}\n\nNo planned restart has been recorded.\n\n{END}"
+        return f"{SIZING_BEGIN}\n\nNo planned restart has been recorded.\n\n{SIZING_END}"
     rows = [
         ["Planned restart", *(f"{runs[-1]['size']:,} subscribers" for runs in columns.values())]
     ]
@@ -96,27 +104,19 @@ def sizing_section(results: Results) -> str:
             [label, *("; ".join(number(figure(run)) for run in runs) for runs in columns.values())]
         )
     table = [f"| {' | '.join(row)} |" for row in rows]
-    return "\n".join([BEGIN, "", *table, "", END])
+    return "\n".join([SIZING_BEGIN, "", *table, "", SIZING_END])
 
 
-def _machine(run: Result) -> str:
-    return "{cores} cores of {cpu} ({python})".format(**run["machine"])
-
-
-def _conditions(ours: list[Result], nats: list[Result], previous_machine: str) -> str:
+def _conditions(ours: list[Result], nats: list[Result]) -> str:
     last = ours[-1]
-    machine = _machine(last)
-    setup = (
-        "the same setup"
-        if machine == previous_machine
-        else f"servers and clients sharing {machine}"
+    machine = "{cores} cores of {cpu} ({python})".format(**last["machine"])
+    text = (
+        f"The following figures are from commit `{last['commit']}`, measured on "
+        f"{last['taken_at'][:10]} with servers and clients sharing {machine}."
     )
-    sentences = [
-        f"Commit `{last['commit']}` was measured on {last['taken_at'][:10]}, with {setup}."
-    ]
     if any(one["others_percent"] >= BUSY_PERCENT for run in ours + nats for one in _windows(run)):
-        sentences.append(BUSY_WARNING)
-    return " ".join(sentences)
+        return f"{text} {BUSY_WARNING}"
+    return text
 
 
 def _table(scenario: str, ours: list[Result], nats: list[Result]) -> list[str]:

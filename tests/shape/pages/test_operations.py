@@ -80,9 +80,12 @@ def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None
     """The row of a format links to the page of each domain with a request that needs that
     format."""
     page = (repository / "docs/howto/upgrade.md").read_text(encoding="utf-8")
-    rows = {int(number): row for number, row in FORMATS.findall(page.partition("## Formats")[2])}
+    releases = FORMATS.findall(page.partition("## Formats")[2])
+    assert {int(number): release for number, release in releases} == FIRST_RELEASES
+    changelog = (repository / "CHANGELOG.md").read_text(encoding="utf-8")
+    features = changelog.partition("## Features by cluster format")[2]
+    rows = {int(number): row for number, row in FORMATS.findall(features)}
     assert rows.keys() == {*RELEASED, FORMAT}
-    assert {format: row.split()[0] for format, row in rows.items()} == FIRST_RELEASES
     needed = {
         (format, kind.__module__.rpartition(".")[2])
         for used, format in Machine(DOMAINS).since.items()
@@ -91,5 +94,5 @@ def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None
     }
     assert (3, "latches") in needed
     pages = {module: f"reference/{page_name(module)}.md" for _, module in needed}
-    pages["auth"] = "(authentication.md"
+    pages["auth"] = "howto/authentication.md"
     assert {(f, module) for f, module in needed if pages[module] not in rows[f]} == set()
