@@ -69,18 +69,29 @@ def quantile(metric: str, by: str, share: float = 0.99) -> str:
     return f"histogram_quantile({share}, sum by ({by}, le) ({rate}))"
 
 
+def of_members(query: str) -> str:
+    """Restrict a query to members. Other programs in the job may export the same metric."""
+    return f"{query} and on (instance) coordinator_raft_term{JOB}"
+
+
 JOB = '{job=~"$job"}'
 MEMBER = "{{instance}}"
 DOMAIN = "{{domain}}"
 STATE = "{{state}}"
+LEADERLESS = f"1 - etcd_server_has_leader{JOB}"
+QUOTA_USED = f"etcd_mvcc_db_total_size_in_bytes{JOB} / etcd_server_quota_backend_bytes{JOB}"
 
 
 CLUSTER = (
-    stat("Members that answer", "Those that Prometheus reaches.", f"sum(up{JOB})"),
+    stat(
+        "Members that answer",
+        "Those that Prometheus reaches.",
+        f"count(coordinator_raft_term{JOB}) or vector(0)",
+    ),
     stat(
         "Without a leader",
         "Members that refuse changes.",
-        f"count(etcd_server_has_leader{JOB}) - sum(etcd_server_has_leader{JOB})",
+        f"sum({of_members(LEADERLESS)})",
         bad=1,
     ),
     stat(
@@ -95,17 +106,27 @@ CLUSTER = (
     stat(
         "Used of the quota",
         "At 100 % puts are refused.",
-        f"max(etcd_mvcc_db_total_size_in_bytes{JOB} / etcd_server_quota_backend_bytes{JOB})",
+        f"max({of_members(QUOTA_USED)})",
         "percentunit",
         0.8,
     ),
     stat("Sessions", "Processes that live.", f"max(coordinator_sessions{JOB})"),
-    Panel("Who leads", "1 for the leader.", "none", ((f"etcd_server_is_leader{JOB}", MEMBER),)),
+    Panel(
+        "Who leads",
+        "1 for the leader.",
+        "none",
+        ((of_members(f"etcd_server_is_leader{JOB}"), MEMBER),),
+    ),
     Panel(
         "Entries committed",
         "Changes that a majority has stored.",
         "ops",
-        ((f"rate(etcd_server_proposals_committed_total{JOB}[$__rate_interval])", MEMBER),),
+        (
+            (
+                of_members(f"rate(etcd_server_proposals_committed_total{JOB}[$__rate_interval])"),
+                MEMBER,
+            ),
+        ),
     ),
     Panel(
         "Requests of clients",
@@ -123,7 +144,7 @@ CLUSTER = (
         "Time to sync the log, 99th percentile",
         "Every change waits for this on a majority of the disks.",
         "s",
-        ((quantile("etcd_disk_wal_fsync_duration_seconds", "instance"), MEMBER),),
+        ((of_members(quantile("etcd_disk_wal_fsync_duration_seconds", "instance")), MEMBER),),
     ),
     Panel(
         "Oldest unfinished disk write",
@@ -156,13 +177,13 @@ CLUSTER = (
         "Memory",
         "Resident memory of each member.",
         "bytes",
-        ((f"process_resident_memory_bytes{JOB}", MEMBER),),
+        ((of_members(f"process_resident_memory_bytes{JOB}"), MEMBER),),
     ),
     Panel(
         "CPU",
         "Cores that each member uses; it can use little more than one.",
         "none",
-        ((f"rate(process_cpu_seconds_total{JOB}[$__rate_interval])", MEMBER),),
+        ((of_members(f"rate(process_cpu_seconds_total{JOB}[$__rate_interval])"), MEMBER),),
     ),
     Panel(
         "Refused, by what there was too much of",
@@ -331,7 +352,7 @@ def dashboard(name: str) -> str:
             "label": "Cluster",
             "type": "query",
             "datasource": SOURCE,
-            "query": "label_values(etcd_server_has_leader, job)",
+            "query": "label_values(coordinator_raft_term, job)",
             "refresh": 1,
         },
     ]

@@ -1,10 +1,13 @@
 # Alert rules for Prometheus. Each rule's `page` annotation names its section of the manual, in docs/.
 # The thresholds are general defaults. Adjust them to what is normal in your cluster.
+# Other programs also export etcd_*, process_* and up, so the rules recognize a member by coordinator_raft_term.
 groups:
   - name: coordinator-members
     rules:
       - alert: CoordinatorMemberDown
-        expr: up{job="coordinator"} == 0
+        expr: >-
+          up{job="coordinator"} == 0
+          or up == 0 and on (job, instance) max_over_time(coordinator_raft_term[7d])
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -13,7 +16,7 @@ groups:
           action: "Check whether the member is stopped, paused, or cut off. If its machine is lost, replace the member."
           page: howto/alerts.md#coordinatormemberdown
       - alert: CoordinatorNoLeader
-        expr: etcd_server_has_leader == 0
+        expr: etcd_server_has_leader == 0 and on (job, instance) coordinator_raft_term
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -31,7 +34,9 @@ groups:
           action: "Run `coordctl doctor`. Do not restart a member that has lost files. Otherwise, check the member's disk or, for no_link, its outgoing peer connections."
           page: howto/alerts.md#coordinatornotserving
       - alert: CoordinatorMembersApart
-        expr: (min by (job, Remote) (etcd_network_active_peers) == 0) and on (job) (min by (job) (up) == 1)
+        expr: >-
+          (min by (job, Remote) (etcd_network_active_peers and on (job, instance) coordinator_raft_term) == 0)
+          and on (job) (min by (job) (up) == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -66,7 +71,9 @@ groups:
           action: "Free disk space, or delete keys and compact the history. Raise the quota if it is too small."
           page: howto/alerts.md#coordinatornospace
       - alert: CoordinatorQuotaNearlyUsed
-        expr: 0.8 < max by (job) (etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes) < 1
+        expr: >-
+          0.8 < max by (job) (etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes
+          and on (job, instance) coordinator_raft_term) < 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -86,6 +93,7 @@ groups:
       - alert: CoordinatorSlowDisk
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25
+          and on (job, instance) coordinator_raft_term
           or max by (job, instance) (coordinator_log_write_pending_seconds) > 1
           or max by (job, instance) (coordinator_state_write_pending_seconds) > 10
         for: 5m
@@ -106,7 +114,8 @@ groups:
           page: howto/alerts.md#coordinatorslowrequests
       - alert: CoordinatorCertificateExpires
         expr: >-
-          min by (job, instance, port, file) (coordinator_tls_expiry_timestamp_seconds) - time() < 14 * 86400
+          min by (job, instance, port, file) (coordinator_tls_expiry_timestamp_seconds{file!="revocations"}) - time() < 14 * 86400
+          unless on (job, instance, port, file) coordinator_tls_renewal_overdue_timestamp_seconds > time()
           or min by (job, serial) (coordinator_tls_client_expiry_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
@@ -114,6 +123,15 @@ groups:
           description: "New connections that use the certificate will fail once it expires."
           action: "Replace the file. A member reloads it without a restart. A client presents it when it reconnects."
           page: howto/alerts.md#coordinatorcertificateexpires
+      - alert: CoordinatorRevocationListOutdated
+        expr: time() - coordinator_tls_expiry_timestamp_seconds{file="revocations"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "An update of the {{ $labels.port }} port's revocation list on {{ $labels.instance }} was due {{ $value | humanizeDuration }} ago"
+          description: "The member keeps working and enforces the old list, but accepts certificates that were revoked later."
+          action: "Install the CA's current list. A member reloads it without a restart."
+          page: howto/alerts.md#coordinatorrevocationlistoutdated
       - alert: CoordinatorBackupFails
         expr: coordinator_backup_failed == 1
         for: 10m
@@ -134,7 +152,7 @@ groups:
       - alert: CoordinatorNearLimit
         expr: >-
           coordinator_connections / on (job, instance) coordinator_limit{what="connections"} > 0.8
-          or process_open_fds{job="coordinator"} / process_max_fds > 0.8
+          or process_open_fds / process_max_fds > 0.8 and on (job, instance) coordinator_raft_term
         for: 5m
         labels: {severity: warning}
         annotations:

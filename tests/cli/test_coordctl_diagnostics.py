@@ -1,6 +1,8 @@
 """How coordctl interprets its input: doctor's findings, times, SRV records; and its tables."""
 
+import re
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
@@ -16,10 +18,14 @@ from coordinator.cli.coordctl import build_parser
 from coordinator.cli.errors import CommandError
 from coordinator.cli.global_flags import context_of
 from coordinator.cli.past import moment_of
+from coordinator.metrics import Metrics
+from coordinator.net.tls.credentials import TlsCredentials
+from coordinator.net.tls.metrics import register
 from coordinator.node.membership.resolver import Srv
 from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
 from coordinator_sdk.protocol.maintenance import Alarm
 from coordinator_sdk.protocol.monitoring import ClusterFinding
+from tests.net.tls.authority import Authority as PortAuthority
 from tests.support.certificates import Authority
 
 NOW = 2_000_000_000.0
@@ -46,7 +52,7 @@ async def test_metrics_are_read_over_tls(tmp_path: Path) -> None:
     """The metrics of a TLS member are read too, as its certificate may expire soon."""
     sample = 'coordinator_tls_expiry_timestamp_seconds{port="client"} 5\n'
 
-    class Metrics(BaseHTTPRequestHandler):
+    class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.send_response(200)
             self.end_headers()
@@ -56,7 +62,7 @@ async def test_metrics_are_read_over_tls(tmp_path: Path) -> None:
             pass
 
     authority = Authority(tmp_path)
-    with HTTPServer(("127.0.0.1", 0), Metrics) as server:
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
         tls = authority.context("127.0.0.1")
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.handle_request, daemon=True).start()
@@ -87,6 +93,34 @@ def test_doctor_reports_an_unhealthy_member() -> None:
     for check in ("a commit", "a space", "a open files", 'a certificate file="x"'):
         assert found[check] == "warn"
     assert levels(MemberReport("a", error="refused"))["a reachable"] == "fail"
+
+
+@pytest.mark.parametrize(
+    ("age", "file", "level"),
+    [
+        (0, "certificate", "ok"),
+        (5, "certificate", "ok"),  # Its renewal has been due for some hours.
+        (6, "certificate", "warn"),
+        (8, "certificate", "fail"),
+        (0, "authority", "ok"),
+        (9, "authority", "warn"),
+        (0.9, "revocations", "ok"),
+        (2, "revocations", "warn"),
+    ],
+)
+def test_doctor_judges_a_file_by_its_lifetime(
+    tmp_path: Path, age: float, file: str, level: str
+) -> None:
+    """The certificate is valid for seven days, the CA for ten, and the revocation list for one."""
+    authority = PortAuthority(tmp_path)
+    port = authority.port("peer", authority.issue("a", days=7), crl_file=authority.revoke())
+    registry, credentials = Metrics(), TlsCredentials(port)
+    register(registry, lambda: [credentials])
+    samples = re.findall(r"^(\w+)\{(.+)\} (\S+)$", registry.render(), re.MULTILINE)
+    metrics = [(name, labels, float(value)) for name, labels, value in samples]
+    report = MemberReport("a", status=standing(1, 1), metrics=metrics)
+    found = {one.check: one.level for one in run_checks([report], [], time.time() + age * 86_400)}
+    assert found[f'a certificate port="peer",file="{file}"'] == level
 
 
 def test_doctor_names_the_corrupt_member() -> None:

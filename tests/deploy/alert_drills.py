@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
 from typing import Final
 
 import httpx
 
-from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 from coordinator.storage.backup_folder import backup_name, list_backups
 from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.errors import Compacted, CoordinatorError, NoSpace
@@ -24,6 +24,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import free_port
 from tests.deploy.faulty import SLOW_DISK, WRONG_MEMORY
 from tests.deploy.monitoring import CONNECTIONS_MAX, QUOTA_BYTES, START_SECONDS, Scene
+from tests.net.tls.authority import Authority
 from tests.support.waiting import block_until
 
 GoOn = Callable[[], object]
@@ -233,16 +234,22 @@ def lone_member(scene: Scene, *options: str) -> Iterator[None]:
 
 
 @contextmanager
-def old_certificate(scene: Scene) -> Iterator[GoOn]:
-    """A certificate expires within days."""
-    folder = scene.folder / "certificates"
-    CertificateFolder(folder).create(CertificateRequest(days=5))
+def aged_files(scene: Scene, certificate_days: int = 0, list_days: int = 0) -> Iterator[GoOn]:
+    """A member has a certificate for a week and a revocation list for a day, of the given ages."""
+    authority = Authority(scene.folder / "certificates")
+    issued = datetime.now(UTC) - timedelta(days=certificate_days)
+    certificate, key = authority.issue("peer", days=7, now=issued)
     url = f"https://127.0.0.1:{free_port()}"
-    addresses = f"--listen-peer-urls={url}", f"--initial-advertise-peer-urls={url}"
-    files = {"cert": "peer", "key": "peer-key", "trusted-ca": "peer-ca"}
-    certificate = [f"--peer-{flag}-file={folder / name}.pem" for flag, name in files.items()]
     scene.lone.wipe()
-    with lone_member(scene, *addresses, *certificate):
+    with lone_member(
+        scene,
+        f"--listen-peer-urls={url}",
+        f"--initial-advertise-peer-urls={url}",
+        f"--peer-cert-file={certificate}",
+        f"--peer-key-file={key}",
+        f"--peer-trusted-ca-file={authority.file}",
+        f"--peer-crl-file={authority.revoke(age_days=list_days)}",
+    ):
         yield nothing
     scene.lone.wipe()
 
@@ -378,7 +385,9 @@ DRILLS: Final = {
     "CoordinatorNearLimit": Drill(crowd),
     "CoordinatorQuotaNearlyUsed": Drill(much_data),
     "CoordinatorNoSpace": Drill(too_much_data, frozenset({"CoordinatorQuotaNearlyUsed"})),
-    "CoordinatorCertificateExpires": Drill(old_certificate),
+    # This comes first, to show that a new certificate for a week fires nothing.
+    "CoordinatorRevocationListOutdated": Drill(lambda scene: aged_files(scene, list_days=2)),
+    "CoordinatorCertificateExpires": Drill(lambda scene: aged_files(scene, certificate_days=6)),
     "CoordinatorBackupOld": Drill(old_backup),
     "CoordinatorBackupFails": Drill(no_place_for_backups),
     "CoordinatorStatesDiffer": Drill(wrong_memory),

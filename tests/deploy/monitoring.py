@@ -66,6 +66,7 @@ class Prometheus:
 def hasty(rules: str) -> str:
     """Make rules that would take minutes fire within seconds; what they judge stays."""
     rules = re.sub(r"\n +for: \w+", "\n        for: 2s", rules)
+    rules = rules.replace("[7d]", "[1s]")  # The lone member is stopped on purpose.
     rules = re.sub(r"\[15m\]", f"[{WINDOW_SECONDS}s]", re.sub(r"\[5m\]", "[10s]", rules))
     return re.sub(r"_seconds\b(.*?) > (600|300)\b", r"_seconds\1 > 5", rules)
 

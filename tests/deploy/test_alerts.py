@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -19,6 +20,7 @@ RULES = "dashboards/grafana/alerts.yaml"
 MINUTES = 30
 """For how long each drill goes on before the alerts are looked at."""
 DAY = 86_400
+EXPIRY = "coordinator_tls_expiry_timestamp_seconds"
 
 
 def series(name: str, member: str = "a", **labels: str) -> str:
@@ -36,6 +38,15 @@ def histogram(name: str, quick: str, slow: str, **labels: str) -> dict[str, str]
     }
 
 
+def certificate(expiry: int, overdue: int) -> dict[str, str]:
+    """Return the series of a member's certificate, given its times in seconds from the start."""
+    labels = {"port": "client", "file": "certificate"}
+    return {
+        series(EXPIRY, **labels): f"{expiry}x30",
+        series("coordinator_tls_renewal_overdue_timestamp_seconds", **labels): f"{overdue}x30",
+    }
+
+
 HEALTHY = {
     **{series("up", member): "1x30" for member in "abc"},
     **{series("etcd_server_has_leader", member): "1x30" for member in "abc"},
@@ -43,7 +54,7 @@ HEALTHY = {
     series("coordinator_not_serving", cause="log_disk"): "0x30",
     series("coordinator_log_write_pending_seconds"): "0.002x30",
     series("coordinator_state_write_pending_seconds"): "2x30",
-    series("coordinator_raft_term"): "2x30",
+    **{series("coordinator_raft_term", member): "2x30" for member in "abc"},
     series("coordinator_states_differing"): "0x30",
     **{series("coordinator_states_rebuilt_total", member): "1x30" for member in "abc"},
     series("coordinator_alarms", alarm="NOSPACE"): "0x30",
@@ -51,9 +62,8 @@ HEALTHY = {
     series("etcd_server_quota_backend_bytes"): "100x30",
     **histogram("etcd_disk_wal_fsync_duration_seconds", "0+60x30", "0+60x30"),
     **histogram("coordinator_request_duration_seconds", "0+60x30", "0+60x30", operation="put"),
-    series(
-        "coordinator_tls_expiry_timestamp_seconds", port="client", file="cert"
-    ): f"{90 * DAY}x30",
+    **certificate(expiry=2 * DAY, overdue=DAY // 4),
+    series(EXPIRY, port="client", file="revocations"): f"{DAY}x30",
     series("coordinator_quota_fullest_ratio", scope="namespace"): "0.5x30",
     series("coordinator_backup_failed"): "0x30",
     series("coordinator_backup_age_seconds"): f"{DAY}x30",
@@ -78,7 +88,10 @@ HEALTHY = {
 """What three members tell while all is well. Elections have candidates that wait for ever."""
 
 DRILLS: dict[str, dict[str, str]] = {
-    "CoordinatorMemberDown": {series("up", "b"): "0x30"},
+    "CoordinatorMemberDown": {
+        series("up", "b"): "1x5 0x25",
+        series("coordinator_raft_term", "b"): "2x5 stale",
+    },
     "CoordinatorNoLeader": {
         series("etcd_server_has_leader", "b"): "0x30",
         series("coordinator_not_serving", "b", cause="no_leader"): "1x30",
@@ -99,10 +112,9 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorSlowRequests": histogram(
         "coordinator_request_duration_seconds", "0+30x30", "0+60x30", operation="put"
     ),
-    "CoordinatorCertificateExpires": {
-        series("coordinator_tls_expiry_timestamp_seconds", port="client", file="cert"): (
-            f"{5 * DAY}x30"
-        )
+    "CoordinatorCertificateExpires": certificate(expiry=DAY, overdue=0),
+    "CoordinatorRevocationListOutdated": {
+        series(EXPIRY, port="client", file="revocations"): "0x30"
     },
     "CoordinatorBackupFails": {series("coordinator_backup_failed"): "1x30"},
     "CoordinatorBackupOld": {series("coordinator_backup_age_seconds"): f"{3 * DAY}x30"},
@@ -127,7 +139,24 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorSessionsExpire": {series("coordinator_leases_expired_total"): "0+20x30"},
 }
 
+STRANGER = {
+    series("up", "stranger"): "1x30",
+    series("etcd_server_has_leader", "stranger"): "0x30",
+    series("etcd_network_active_peers", "stranger", Remote="7"): "0x30",
+    series("etcd_mvcc_db_total_size_in_bytes", "stranger"): "90x30",
+    series("etcd_server_quota_backend_bytes", "stranger"): "100x30",
+    **histogram("etcd_disk_wal_fsync_duration_seconds", "0+30x30", "0+60x30", member="stranger"),
+    series("process_open_fds", "stranger"): "90x30",
+    series("process_max_fds", "stranger"): "100x30",
+}
+"""An etcd in trouble, which the members' job scrapes too."""
+
 OTHER_DRILLS = [
+    ("", STRANGER),
+    ("", {'up{job="pods",instance="stranger"}': "1x5 0x25"}),
+    ("", certificate(expiry=20 * DAY, overdue=0)),
+    # A member before 0.14.0 reports only the expiry.
+    ("CoordinatorCertificateExpires", {series(EXPIRY, "b", port="peer", file="x"): f"{DAY}x30"}),
     ("CoordinatorNotServing", {series("coordinator_not_serving", cause="no_link"): "1x30"}),
     ("CoordinatorSlowDisk", {series("coordinator_log_write_pending_seconds"): "0+60x30"}),
     ("CoordinatorSlowDisk", {series("coordinator_state_write_pending_seconds"): "0+60x30"}),
@@ -144,6 +173,18 @@ OTHER_DRILLS = [
 ]
 
 
+def run_promtool(repository: Path, folder: Path, tests: list[dict[str, Any]]) -> None:
+    """Run unit tests of promtool, with the alert rules loaded."""
+    promtool = program(repository, "prometheus/usr/bin/promtool")
+    written = {"rule_files": [str(repository / RULES)], "evaluation_interval": "1m", "tests": tests}
+    path = folder / "tests.yaml"
+    path.write_text(yaml.safe_dump(written))
+    done = subprocess.run(
+        [promtool, "test", "rules", path], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 @pytest.fixture(scope="module")
 def rules(repository: Path) -> dict[str, Any]:
     """Return the rules by the name of the alert."""
@@ -152,18 +193,22 @@ def rules(repository: Path) -> dict[str, Any]:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("job", ["coordinator", "pods"])
 def test_each_alert_fires_in_its_drill_alone(
-    repository: Path, tmp_path: Path, rules: dict[str, Any]
+    repository: Path, tmp_path: Path, rules: dict[str, Any], job: str
 ) -> None:
     """Prometheus fires an alert when its metrics are bad, no other, and none when all is well."""
-    promtool = program(repository, "prometheus/usr/bin/promtool")
     assert DRILLS.keys() == rules.keys()
+    cases = [("", {}), *DRILLS.items(), *OTHER_DRILLS]
+    if job == "coordinator":
+        cases.append(("CoordinatorMemberDown", {series("up", "never-started"): "0x30"}))
     drills = [
         {
             "name": alert or "all is well",
             "interval": "1m",
             "input_series": [
-                {"series": name, "values": values} for name, values in (HEALTHY | changed).items()
+                {"series": name.replace('job="coordinator"', f'job="{job}"'), "values": values}
+                for name, values in (HEALTHY | changed).items()
             ],
             "promql_expr_test": [
                 {
@@ -175,19 +220,34 @@ def test_each_alert_fires_in_its_drill_alone(
                 }
             ],
         }
-        for alert, changed in [("", {}), *DRILLS.items(), *OTHER_DRILLS]
+        for alert, changed in cases
     ]
-    written = {
-        "rule_files": [str(repository / RULES)],
-        "evaluation_interval": "1m",
-        "tests": drills,
+    run_promtool(repository, tmp_path, drills)
+
+
+@pytest.mark.slow
+def test_no_panel_shows_another_program(repository: Path, tmp_path: Path) -> None:
+    """Each query returns nothing, or 0, for a job that has every metric except the project's."""
+    queries = [
+        target["expr"].replace("$job", "coordinator").replace("$__rate_interval", "5m")
+        for path in (repository / "dashboards/grafana").glob("*.json")
+        for panel in json.loads(path.read_text())["panels"]
+        for target in panel["targets"]
+    ]
+    names = set(re.findall(r"\b(?:etcd_|process_|up\b)\w*", " ".join(queries)))
+    foreign = {series(name, "stranger"): "2+1x30" for name in names if "_bucket" not in name}
+    assert foreign
+    test = {
+        "interval": "1m",
+        "input_series": [
+            {"series": name, "values": values} for name, values in (STRANGER | foreign).items()
+        ],
+        "promql_expr_test": [
+            {"expr": f"({query}) != 0", "eval_time": f"{MINUTES}m", "exp_samples": []}
+            for query in queries
+        ],
     }
-    path = tmp_path / "drills.yaml"
-    path.write_text(yaml.safe_dump(written))
-    done = subprocess.run(
-        [promtool, "test", "rules", path], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
+    run_promtool(repository, tmp_path, [test])
 
 
 def test_alerts_and_findings_have_the_same_thresholds(rules: dict[str, Any]) -> None:

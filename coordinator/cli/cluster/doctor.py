@@ -141,9 +141,9 @@ class MemberReport:
         """Whether an entry was committed through this member, which takes a majority."""
         return self.is_serving and self.commit_seconds is not None
 
-    def metric(self, name: str) -> float | None:
+    def metric(self, name: str, labels: str = "") -> float | None:
         """Return the value of one of the member's metrics."""
-        return next((value for metric, _, value in self.metrics if metric == name), None)
+        return next((value for *series, value in self.metrics if series == [name, labels]), None)
 
     def pending_sync_seconds(self) -> float:
         """Return how long a slow log write has been pending; 0 if none is."""
@@ -476,14 +476,7 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
         yield warn_if(files > max_files * FILES_SHARE, check, count, advice)
     for name, labels, value in report.metrics:
         if name == "coordinator_tls_expiry_timestamp_seconds" and value:
-            left = value - now
-            level = "fail" if left < 0 else "warn" if left < EXPIRY_SECONDS else "ok"
-            yield Finding(
-                level,
-                f"{report.url} certificate {labels}",
-                f"expires in {output.span(left)}" if left > 0 else "has expired",
-                "" if level == "ok" else "Renew the certificate. See `coordctl certs --help`.",
-            )
+            yield _check_expiry(report, labels, value, now)
         elif name == "coordinator_tls_client_expiry_timestamp_seconds":
             # Like every finding about an application, this never changes the exit status.
             yield Finding(
@@ -493,6 +486,23 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
                 "The member's log names the client with this serial number. Give it a renewed "
                 "certificate, and restart it so that it reconnects.",
             )
+
+
+def _check_expiry(report: MemberReport, labels: str, expiry: float, now: float) -> Finding:
+    """Check one of a member's certificates or revocation lists."""
+    check, left = f"{report.url} certificate {labels}", expiry - now
+    if 'file="revocations"' in labels:
+        if left > 0:
+            return Finding("ok", check, f"the next update is due in {output.span(left)}")
+        found = f"an update was due {output.span(-left)} ago; the member still enforces this list"
+        return Finding("warn", check, found, "Install the CA's current revocation list.")
+    advice = "Renew the certificate. See `coordctl certs --help`."
+    if left <= 0:
+        return Finding("fail", check, "has expired", advice)
+    overdue = report.metric("coordinator_tls_renewal_overdue_timestamp_seconds", labels)
+    if overdue is None:  # Members before 0.14.0 do not report it.
+        overdue = expiry - EXPIRY_SECONDS
+    return warn_if(now > overdue, check, f"expires in {output.span(left)}", advice)
 
 
 def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import heapq
 import math
+import time
 import warnings
 from collections import Counter
 from dataclasses import dataclass
@@ -18,15 +19,15 @@ from typing import Final
 
 from cryptography import x509
 
-from coordinator.net.tls.material import notice_of, subject_of
+from coordinator.net.tls.material import overdue_from, subject_of
 from coordinator.net.tls.revocation import CertificateId, id_of
 
 CLOSED_PER_TURN: Final = 32
 """Thousands of connections can share a certificate; closing all at once would pause the member."""
 SHORT_LIFETIME: Final = timedelta(days=1)
 """Certificates with a shorter lifetime are always near their expiry, so it is not reported."""
-NOTICE_MIN: Final = timedelta(days=14)
-"""The threshold of the bundled alert, which also applies to the members' certificates."""
+LONG_LIFETIME: Final = timedelta(days=28)
+"""Connections often outlive a certificate with a shorter lifetime, although it has been renewed."""
 REPORTED_MAX: Final = 25
 """The most certificates that are reported as expiring; each becomes a time series."""
 
@@ -64,15 +65,12 @@ class OpenConnections:
             # Oddities such as a three-letter country code are harmless.
             warnings.simplefilter("ignore")
             certificate = x509.load_der_x509_certificate(presented)
-            expiry = certificate.not_valid_after_utc
-            is_short_lived = expiry - certificate.not_valid_before_utc < SHORT_LIFETIME
-            notice = max(notice_of(certificate), NOTICE_MIN)
             self._open[transport] = Presented(
                 subject_of(certificate),
                 id_of(certificate),
                 issuers,
-                expiry.timestamp(),
-                math.inf if is_short_lived else (expiry - notice).timestamp(),
+                certificate.not_valid_after_utc.timestamp(),
+                _reported_from_s(certificate),
             )
 
     def forget_closed(self) -> None:
@@ -99,6 +97,15 @@ class OpenConnections:
             if now_s > presented.reported_from_s and not transport.is_closing()
         }
         return heapq.nsmallest(REPORTED_MAX, due.values(), key=attrgetter("expiry_s"))
+
+
+def _reported_from_s(certificate: x509.Certificate) -> float:
+    """Return from when a connection that opens now shows that its certificate was not renewed."""
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    overdue_s = overdue_from(certificate).timestamp()
+    if lifetime < SHORT_LIFETIME or (lifetime < LONG_LIFETIME and time.time() < overdue_s):
+        return math.inf
+    return overdue_s
 
 
 def _abort_in_turns(transports: list[asyncio.Transport]) -> None:

@@ -13,7 +13,7 @@ from coordinator.net.tls.admission import rejection_reason
 from coordinator.net.tls.chains import VerifiedChains, can_read_chains
 from coordinator.net.tls.connections import OpenConnections
 from coordinator.net.tls.contexts import client_context, server_context
-from coordinator.net.tls.material import Material, notice_of, read_material, subject_of
+from coordinator.net.tls.material import Material, overdue_from, read_material, subject_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -137,6 +137,14 @@ class TlsCredentials:
             expiries["revocations"] = min(updates)
         return {kind: at.timestamp() for kind, at in expiries.items()}
 
+    def overdue_from_s(self) -> dict[str, float]:
+        """Return the Unix time by which each kind of certificate should have been renewed."""
+        material = self._material
+        times = {"certificate": min(map(overdue_from, material.chain))}
+        if material.authorities:
+            times["authority"] = max(map(overdue_from, material.authorities))
+        return {kind: at.timestamp() for kind, at in times.items()}
+
     def _stamps(self) -> tuple[object, ...]:
         """Return a value that changes whenever one of the files does."""
         return tuple(_stamp(path) for path in self.port.files)
@@ -190,7 +198,7 @@ class TlsCredentials:
         for file, certificates in (("cert", material.chain), ("ca", material.authorities)):
             for certificate in certificates:
                 last = certificate.not_valid_after_utc
-                if now > last - notice_of(certificate):
+                if now > overdue_from(certificate):
                     logger.warning(
                         "%s: %s %s on %s UTC",
                         self.port.flag(file),

@@ -24,7 +24,7 @@ _ANY: Final = ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE
 SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
 EXPIRY_NOTICE: Final = timedelta(days=30)
-"""Warn this long before a certificate expires, or in the last third of a shorter lifetime."""
+"""Warn this long before a certificate expires, or in the last quarter of a shorter lifetime."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,10 +206,13 @@ def hosts_of(certificate: x509.Certificate) -> list[str]:
     return [*names.get_values_for_type(x509.DNSName), *addresses]
 
 
-def notice_of(certificate: x509.Certificate) -> timedelta:
-    """Return how long before a certificate's expiry the warnings start."""
+def overdue_from(certificate: x509.Certificate) -> datetime:
+    """Return when the warnings about a certificate's expiry start.
+
+    Automatic renewal usually begins with the last third of the lifetime, and gets time to finish.
+    """
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    return min(EXPIRY_NOTICE, lifetime / 3)
+    return certificate.not_valid_after_utc - min(EXPIRY_NOTICE, lifetime / 4)
 
 
 def subject_of(certificate: x509.Certificate) -> str:

@@ -34,6 +34,16 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
         ("port", "file"),
     )
     metrics.gauge(
+        "coordinator_tls_renewal_overdue_timestamp_seconds",
+        "When a certificate or CA has 30 days left, or a quarter of its lifetime if that is less.",
+        lambda: [
+            ((*_labels(port), ("file", kind)), at_s)
+            for port in ports()
+            for kind, at_s in port.overdue_from_s().items()
+        ],
+        ("port", "file"),
+    )
+    metrics.gauge(
         "coordinator_tls_client_expiry_timestamp_seconds",
         "Expiry time of a connected client's certificate, once it is due for renewal.",
         lambda: [

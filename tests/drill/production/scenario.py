@@ -18,11 +18,15 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, contextmanager, suppress
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from coordinator import __version__
+from coordinator.net.tls import issuing
+from coordinator.net.tls.folder import CertificateFolder
 from coordinator.wire.command import FORMAT
 from coordinator_sdk import TLS, Password
 from coordinator_sdk.sync import Client
@@ -220,10 +224,10 @@ class Rehearsal:
         with self.alerts.allowing(EXPIRES):
             # The applications read `certs` in place. If one connected with an expiring
             # certificate, the alert would rightly last until it reconnects, so work on a copy.
-            self.site.shell(
-                "mkdir expiring; cp -RL certs deploy expiring; (cd expiring; "
-                "coordctl certs renew --days 7; deploy/systemd/configure.sh)"
-            )
+            self.site.shell("mkdir expiring; cp -RL certs deploy expiring")
+            with patch.object(issuing, "BACKDATED", timedelta(days=358)):
+                CertificateFolder(self.site.checkout / "expiring/certs").renew(days=7)
+            self.site.shell("(cd expiring; deploy/systemd/configure.sh)")
             for host in self.site.hosts:
                 self.alerts.await_firing(EXPIRES, host)
             self.site.recipe("tls", "renew")

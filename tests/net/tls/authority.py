@@ -50,9 +50,9 @@ class Authority:
         certificate = self._write(f"{name}.pem", pair.certificate_pem)
         return certificate, self._write(f"{name}.key", pair.key_pem)
 
-    def revoke(self, *certificates: str, by: Pair | None = None) -> str:
-        """Write a list of revoked certificates; return its file."""
-        now = datetime.datetime.now(datetime.UTC)
+    def revoke(self, *certificates: str, by: Pair | None = None, age_days: int = 0) -> str:
+        """Write a list of revoked certificates that is valid for a day; return its file."""
+        now = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=age_days)
         builder = x509.CertificateRevocationListBuilder().issuer_name(self.pair.certificate.subject)
         builder = builder.last_update(now).next_update(now + datetime.timedelta(days=1))
         for path in certificates:

@@ -147,7 +147,10 @@ async def test_many_connections_are_closed_in_turns() -> None:
         (365, -1, True),
         (60, 25, False),
         (30, 1, True),
-        (1, 1, True),
+        (3, 3, False),
+        (3, 0.9, False),
+        (3, 0.5, True),
+        (1, 0.1, True),
         (0.5, -1, False),
     ],
 )
@@ -156,6 +159,14 @@ def test_only_overdue_renewals_are_reported(days: float, left: int, is_reported:
     connections = OpenConnections()
     connections.add(Transport(), presented("app", days, left))
     assert bool(connections.expiring(time.time())) == is_reported
+
+
+@pytest.mark.parametrize(("days", "is_reported"), [(3, False), (365, True)])
+def test_a_connection_may_outlive_a_short_lived_certificate(days: int, is_reported: bool) -> None:
+    """A client that has renewed its certificate presents the new one only when it reconnects."""
+    connections = OpenConnections()
+    connections.add(Transport(), presented("app", days, days))
+    assert bool(connections.expiring(time.time() + days * 86_400)) == is_reported
 
 
 def test_a_client_is_reported_until_its_last_old_connection_ends() -> None:

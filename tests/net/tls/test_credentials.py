@@ -322,7 +322,7 @@ def test_a_changed_revocation_list_is_reloaded(tmp_path: Path) -> None:
 
 
 def test_expiry_is_warned_of_in_advance(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """A certificate causes a daily warning in its last third, and is then reported as expired."""
+    """A certificate causes a daily warning in its last quarter, and is then reported as expired."""
     authority = Authority(tmp_path)
     files = authority.issue("one", days=3)
     now_s = [datetime.datetime.now(datetime.UTC).timestamp()]
