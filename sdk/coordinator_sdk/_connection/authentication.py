@@ -95,6 +95,9 @@ class Authentication:
             end_calls = partial(self._end_calls, [id for id, _ in batch])
             socket.lost.add_done_callback(end_calls)
             try:
+                if isinstance(proof, Login) and socket.pong is not None:
+                    # A login on a dead socket must not suspend the other attempts.
+                    await asyncio.wait([socket.pong, answer], return_when=asyncio.FIRST_COMPLETED)
                 with timeouts.login() if isinstance(proof, Login) else nullcontext():
                     is_done = proof is None or await self._await_proof(proof, answer, sent_at)
                 if is_done:

@@ -3,6 +3,9 @@
 An attempt that is slow may still succeed, and the member may already have paid for its handshake.
 So the client leaves it open, and tries the next endpoint beside it. The open attempts are limited,
 so slow members get no additional load. docs/adr/0030 has the reasons.
+
+An attempt may continue on a socket that was opened earlier, and has died unnoticed. It counts
+toward the limit only once the member has answered a ping on it.
 """
 
 from __future__ import annotations
@@ -154,7 +157,8 @@ class Connector:
         if attempts := [one for one, target in self._attempts.items() if target == endpoint]:
             age = now() - self._started_at[endpoint]
             is_recent = age + _INSTANT_SECONDS < self._patience(endpoint)
-            if is_recent or len(attempts) >= self._rotation.attempts_max(endpoint):
+            in_doubt = sum(one.is_in_doubt for one in self.sockets if one.endpoint == endpoint)
+            if is_recent or len(attempts) - in_doubt >= self._rotation.attempts_max(endpoint):
                 return attempts[-1]
         try:
             self._connection.tls_contexts.context(endpoint)
@@ -214,6 +218,7 @@ class Connector:
         standby = self._connection.standby.hand_over(endpoint)
         line = standby or lines.borrow(endpoint, share, is_urgent=True)
         socket = line.socket
+        socket.test()
         try:
             await line.opened()
             lines.detach(line)

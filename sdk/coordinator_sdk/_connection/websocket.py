@@ -63,6 +63,7 @@ class WebSocket(asyncio.Protocol):
         on_progress: Called when more of a message arrives, with the seconds since it began.
         opened: Done when the handshake has ended; has an exception if it failed.
         lost: Gets the reason when the connection has ended.
+        pong: Done once the member has answered `test`; None without a test.
         can_send: Whether the transport accepts more data right now.
         stepped_at: When the TLS handshake or the WebSocket handshake last succeeded.
     """
@@ -93,6 +94,7 @@ class WebSocket(asyncio.Protocol):
         self._fragments: list[bytes] = []
         self._error: Exception | None = None
         self._is_open = False
+        self.pong: asyncio.Future[None] | None = None
         self.can_send = True
         self.stepped_at = float("-inf")
         self.opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -185,6 +187,18 @@ class WebSocket(asyncio.Protocol):
             return
         if self._core.state is _OPEN:
             self._core.send_binary(payload)
+            self._write_core()
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the member has yet to answer `test`."""
+        return self.pong is not None and not self.pong.done()
+
+    def test(self) -> None:
+        """Ping the member if the socket is open already; a firewall may have forgotten it."""
+        if self._core.state is _OPEN:
+            self.pong = asyncio.get_running_loop().create_future()
+            self._core.send_ping(b"")
             self._write_core()
 
     def close(self) -> None:
@@ -301,6 +315,8 @@ class WebSocket(asyncio.Protocol):
                 self._add_fragment(frame)
             elif frame.opcode is Opcode.TEXT:
                 raise ConnectionLost("the server sent text instead of a binary WebSocket message")
+            elif frame.opcode is Opcode.PONG and self.pong is not None and not self.pong.done():
+                self.pong.set_result(None)
             else:
                 is_rejected = is_rejected and frame.opcode is not Opcode.CLOSE
                 self._write_core()

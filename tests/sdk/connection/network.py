@@ -64,7 +64,7 @@ class Transport(slow_members.Transport):
             self.send(payload)
 
     def send(self, payload: bytes) -> None:
-        if self._is_closed:
+        if self._is_closed or self.is_forgotten:
             return
         member = self._member
         floor, requests, _, _ = DECODER.decode_timed(payload)

@@ -27,6 +27,8 @@ from tests.simulation.clock import VirtualLoop, end_loop
 CLIENTS = 200
 HANDSHAKE_SECONDS = 0.03
 """Ten times a real one, so that the fleet stands for one of ten times its size."""
+BINARY, PING, PONG = 0x82, 0x89, 0x8A
+"""The first bytes of WebSocket frames."""
 
 
 class Member:
@@ -93,14 +95,20 @@ class Member:
 
 
 class Transport:
-    """Carries whole frames between a client's socket and a member."""
+    """Carries whole frames between a client's socket and a member.
+
+    Attributes:
+        is_forgotten: Whether a firewall silently drops this connection's packets.
+    """
+
+    is_forgotten = False
 
     def __init__(self, member: Member, socket: WebSocket) -> None:
         self._socket, self._model = socket, ModelConnection(member.cluster, member.id)
         self._member, self._is_closed = member, False
 
     def send(self, payload: bytes) -> None:
-        if self._member.is_frozen:
+        if self._member.is_frozen or self.is_forgotten:
             return
         if not self._is_closed and (items := self._model.handle(payload) + self._model.pump()):
             asyncio.get_running_loop().call_later(
@@ -108,11 +116,13 @@ class Transport:
             )
 
     def write(self, data: bytes) -> None:
-        """Drop a control frame; messages go through `send`."""
+        """Answer a ping, and drop other control frames; messages go through `send`."""
+        if data[0] == PING and not self._member.is_frozen:
+            asyncio.get_running_loop().call_later(self._member.delay, self._deliver, b"", PONG)
 
-    def _deliver(self, frame: bytes) -> None:
-        if not self._is_closed:
-            self._socket.data_received(frame_head(0x82, len(frame)) + frame)
+    def _deliver(self, frame: bytes, kind: int = BINARY) -> None:
+        if not (self._is_closed or self.is_forgotten):
+            self._socket.data_received(frame_head(kind, len(frame)) + frame)
 
     def abort(self) -> None:
         if not self._is_closed:
