@@ -47,6 +47,9 @@ unless there is a standby. Each stalled attempt costs a quarter of the time left
 `reconnect.PATIENCE_SECONDS_MIN`. A member answers pings by itself, so distance between members is
 not mistaken for silence. tests/sdk/connection/test_random_faults.py tests the budget.
 
+A client can notice a frozen member after about a second, through a report on its standby, or while
+it is too new for one, by comparing members during a call (`heartbeat`).
+
 A member that is cut off in only one direction notices that one to two seconds later. Between
 distant members, the default TTL may then be too short; docs/availability.md has the TTLs to use.
 """

@@ -45,6 +45,8 @@ _log = logging.getLogger("coordinator_sdk")
 
 SLOW_MESSAGE_SECONDS = 0.25
 """A message that takes longer to arrive shows that calls wait for the link, not for the member."""
+UPLOAD_BYTES = 1024
+"""A smaller frame arrives at once, even on a slow link."""
 TICK_SECONDS = 0.25
 """The precision of timeouts; an idle client has no tick."""
 POLL_SECONDS = 1.0
@@ -94,7 +96,6 @@ class ClusterConnection(LoopBound):
         super().__init__()
         self.conversation: Conversation = Conversation(policy, generator.random)
         self.renewals: LeaseRenewals = LeaseRenewals()
-        self.heartbeat: Heartbeat = Heartbeat(self.conversation, self.renewals, now)
         self.hello: HelloResult | None = None
         self._rotation = Rotation(endpoints)
         self.policy = policy
@@ -109,6 +110,7 @@ class ClusterConnection(LoopBound):
         self._outage = Outage(reporter)
         self.lines = Lines(self, self._rotation)
         self.standby = Standby(self, self._rotation, spread)
+        self.heartbeat: Heartbeat = Heartbeat(self.conversation, self.renewals, self.standby, now)
         self.connector = Connector(
             self, self._rotation, self._authentication, self._outage, self._connect_timeout
         )
@@ -290,6 +292,8 @@ class ClusterConnection(LoopBound):
                 *batch, clock_ms, bytes_max, conversation.refuse, conversation.put_back
             ):
                 socket.send(payload)
+                if len(payload) > UPLOAD_BYTES:
+                    self.heartbeat.note_upload(at, len(payload))
             if conversation.queue or conversation.is_batch_limited:
                 self.wake()
 
@@ -365,6 +369,12 @@ class ClusterConnection(LoopBound):
             self.heartbeat.suspect(now())
             self._flush()
             self.run_due()
+
+    def on_other_answer(self) -> None:
+        """Give a silent member its last chance, because another one has answered."""
+        self.heartbeat.heard_another(now())
+        self._flush()
+        self.run_due()
 
     def _reconnect_to(self, endpoint: Endpoint) -> None:
         """Drop the connection, and connect to ``endpoint``, which may be the current one."""

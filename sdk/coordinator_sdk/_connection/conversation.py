@@ -722,6 +722,16 @@ class Conversation:
         """Record that the link is busy with a large message, which another member would restart."""
         self._unhindered_since = now
 
+    def waiting_since(self) -> float | None:
+        """Return when the program's oldest unanswered call was sent; None if there is none.
+
+        It is also None if a greeting or a slow transfer since then explains the wait.
+        """
+        oldest = next((one for one in self._calls.values() if one.mode != NO_RETRY), None)
+        if oldest is None or not self.greeted or oldest.sent_at < self._unhindered_since:
+            return None
+        return oldest.sent_at
+
     def has_slow_call(self, now: float) -> bool:
         """Whether a call has been unanswered for `SLOW_CALL_SECONDS`."""
         cutoff = now - SLOW_CALL_SECONDS

@@ -5,6 +5,10 @@ confirmation, or when the member has been silent for a while. Whichever comes fi
 renewals that could not wait for the next one, so an idle client sends a single frame per interval.
 Any data from the member shows that it is alive, so a ping is sent only if there is nothing else to
 ask, or if the answer is late.
+
+A short timeout cannot tell a frozen member from a pause of the whole cluster. A long-running client
+therefore relies on the reports that its standby receives. A client that is too new for a standby
+*compares* members instead: if its own is silent during a call and after a ping, it asks the others.
 """
 
 from __future__ import annotations
@@ -29,6 +33,10 @@ ANSWER_SECONDS: Final = 0.5
 """How long after a heartbeat a member may stay silent before it is pinged."""
 SUSPECT_SECONDS: Final = 0.25
 """How long a member that the cluster reports as silent gets to answer a ping."""
+COMPARE_SECONDS: Final = 0.4
+"""The pause before each step of a comparison; it exceeds the longest supported round trip."""
+SLOW_LINK_BYTES_PER_SECOND: Final = 4096
+"""How slowly an upload may arrive before a comparison counts its member as silent."""
 EARLY_SECONDS: Final = 0.01
 """How early a heartbeat may be sent, so that an imprecise timer need not fire twice."""
 
@@ -48,12 +56,23 @@ class Poller(Protocol):
         """Queue its requests in the conversation, and advance `due_at`."""
 
 
+class OtherMembers(Protocol):
+    """The members with which a new client compares its own."""
+
+    def can_compare(self) -> bool:
+        """Whether the client is too new for a standby, and knows another member."""
+
+    def ask_another(self, turn: int) -> None:
+        """Ask the endpoint whose turn it is; an answer leads to `Heartbeat.heard_another`."""
+
+
 class Heartbeat:
     """Decides when a client sends a heartbeat, and when it gives up on a silent member.
 
     Args:
         conversation: Takes the requests.
         renewals: The leases to renew.
+        others: The other members.
         now: The clock, for the sinks of renewals.
 
     Attributes:
@@ -63,30 +82,54 @@ class Heartbeat:
     """
 
     def __init__(
-        self, conversation: Conversation, renewals: LeaseRenewals, now: Callable[[], float]
+        self,
+        conversation: Conversation,
+        renewals: LeaseRenewals,
+        others: OtherMembers,
+        now: Callable[[], float],
     ) -> None:
         self.pollers: list[Poller] = []
         self.heard_at = 0.0
         self.is_indirect = False
         self._conversation = conversation
         self._renewals = renewals
+        self._others = others
         self._now = now
         self._last_renewal: RenewalSink | None = None
         self._asked_at = 0.0
         """When the first heartbeat since the member's last frame was sent; 0 if none was."""
         self._leave_at = 0.0
         """When the member is given up; 0 unless a ping is unanswered."""
+        self._compared_at: tuple[float, ...] = ()
+        """When each step of the comparison was taken: first the ping, then the questions."""
+        self._upload_bytes = 0
+        """The size of the largest frame that may still be on its way."""
+        self._uploaded_at = 0.0
 
     def heard(self, at: float) -> None:
         """Record a sign of life from the member."""
         self.heard_at = at
         self._asked_at = 0.0
         self._leave_at = 0.0
+        self._compared_at = ()
 
-    def suspect(self, at: float) -> None:
+    def heard_another(self, at: float) -> None:
+        """Record that another member has answered; the own one gets as long again to do so.
+
+        The longer the others took, the more likely it is that the whole cluster was paused or busy.
+        """
+        if len(self._compared_at) > 1:
+            self.suspect(at, max(SUSPECT_SECONDS, at - self._compared_at[1]))
+
+    def note_upload(self, at: float, size: int) -> None:
+        """Record a large frame, behind which a ping would wait on a slow link."""
+        self._upload_bytes = max(self._upload_bytes, size)
+        self._uploaded_at = at
+
+    def suspect(self, at: float, timeout: float = SUSPECT_SECONDS) -> None:
         """Ping the member with a short timeout, unless it is about to be given up anyway."""
-        if not self.is_unanswered(at + SUSPECT_SECONDS):
-            self._ping(at, SUSPECT_SECONDS)
+        if not self.is_unanswered(at + timeout):
+            self._ping(at, timeout)
 
     def send_due(self, at: float) -> bool:
         """Queue the heartbeat if it is due; return whether anything was queued."""
@@ -114,6 +157,8 @@ class Heartbeat:
             ping_at, waited = self._ping_time(quiet)
             if at >= ping_at:
                 self._ping(at, quiet - waited)
+        if soon >= self._comparison_time():
+            self._compare(at)
         return len(conversation.queue) > queued
 
     def is_unanswered(self, at: float) -> bool:
@@ -126,7 +171,7 @@ class Heartbeat:
         if self._is_watching():
             quiet = self._quiet_seconds()
             test_at = self._ping_time(quiet)[0] if self._asked_at else self.heard_at + quiet
-            moments.append(self._leave_at or test_at)
+            moments.append(min(self._leave_at or test_at, self._comparison_time()))
         return min(moments, default=None)
 
     def _is_watching(self) -> bool:
@@ -151,11 +196,36 @@ class Heartbeat:
         ping_at = max(suspect_at, self._asked_at + min(ANSWER_SECONDS, quiet / 5))
         return ping_at, ping_at - suspect_at
 
+    def _comparison_time(self) -> float:
+        """Return when the next step of a comparison is due; infinite if there is none."""
+        sent_at = self._conversation.waiting_since()
+        if sent_at is None or sent_at > self._uploaded_at:
+            self._upload_bytes = 0
+        if sent_at is None or not self._others.can_compare():
+            return float("inf")
+        if self._compared_at:
+            return self._compared_at[-1] + COMPARE_SECONDS
+        # A member that is only slow gets ever fewer pings.
+        pause = max(COMPARE_SECONDS, self.heard_at - sent_at)
+        upload_seconds = self._upload_bytes / SLOW_LINK_BYTES_PER_SECOND
+        return max(sent_at, self.heard_at) + pause + upload_seconds
+
+    def _compare(self, at: float) -> None:
+        """Take the next step. Each waits for the last, so a blocked event loop skips none."""
+        if self._compared_at:
+            self._others.ask_another(len(self._compared_at) - 1)
+        else:
+            self._send_ping(QUIET_SECONDS_MAX)
+        self._compared_at += (at,)
+
     def _ping(self, at: float, timeout: float) -> None:
         if self.is_indirect:  # The balancer may choose this member again, which takes time.
             timeout = min(timeout, max(self._renewals.failover_at() - at, timeout / 2))
         self._asked_at = self._asked_at or at
         self._leave_at = at + timeout
+        self._send_ping(timeout)
+
+    def _send_ping(self, timeout: float) -> None:
         ping = PendingCall(Ping(), decode_nothing, mode=NO_RETRY, sink=DISCARD, limit=2 * timeout)
         self._conversation.submit(ping)
 

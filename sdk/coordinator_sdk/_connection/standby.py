@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 Spread = Literal["given", "all", "none"]
 
 FIRST_SECONDS: Final = (10.0, 25.0)
-"""When a new client opens its first standby; a short-lived program never does."""
+"""When a new client opens its first standby, unless its member falls silent earlier."""
 NEXT_SECONDS: Final = (3.0, 10.0)
 """When it opens a later one, so that a fleet's handshakes are spread out."""
 RETRY_STEP_SECONDS: Final = 5.0
@@ -68,6 +68,9 @@ class Connection(Protocol):
     def wake(self) -> None:
         """Send the queued calls."""
 
+    def on_other_answer(self) -> None:
+        """Handle the answer to `Standby.ask_another`."""
+
 
 class Standby:
     """The standby connection of one client.
@@ -84,9 +87,14 @@ class Standby:
         self._seed = str(_random.getrandbits(64))
         self._has_waited = False
         """Whether the client has run long enough for its first standby."""
+        self._new_until = float("inf")
+        """When the client stops counting as new, even if reconnections have put off its standby."""
         self._ready: Line | None = None
         self._awaited_until: dict[Endpoint, float] = {}
+        self._own: set[Endpoint] = set()
+        """The endpoints that have led to the current member, or are its own."""
         self._task: asyncio.Task[None] | None = None
+        self._questions: dict[Endpoint, asyncio.Task[None]] = {}
         rotation.choose(self._ranking()[0])
 
     @property
@@ -99,6 +107,32 @@ class Standby:
         """Return whether there is a standby, and its member has a leader."""
         return self._ready is not None and await self._ready.greet() is not None
 
+    def can_compare(self) -> bool:
+        """Whether the client is too new for a standby, and knows another member."""
+        return not self._has_waited and now() < self._new_until and bool(self._others())
+
+    def ask_another(self, turn: int) -> None:
+        """Ask one more endpoint for a standby. Earlier questions stay open, and still count."""
+        given, current = self._rotation.given, self._rotation.current()
+        others = _shuffled(self._others(), self._seed)
+        # A firewall may hide the learned endpoints, and a balancer may choose the same member.
+        others.sort(key=lambda one: (one != self.endpoint, one not in given, one == current))
+        endpoint = others[turn % len(others)]
+        if endpoint not in self._questions or self._questions[endpoint].done():
+            question = asyncio.create_task(self._ask(endpoint), name="coordinator-standby")
+            question.add_done_callback(log_crash)
+            self._questions[endpoint] = question
+
+    async def _ask(self, endpoint: Endpoint) -> None:
+        has_standby = endpoint == self.endpoint
+        if await (self.has_leader() if has_standby else self._open(endpoint, set())):
+            self._connection.on_other_answer()
+
+    def _others(self) -> list[Endpoint]:
+        """Return the endpoints that may lead to another member."""
+        rotation = self._rotation
+        return [one for one in rotation.all if one not in self._own or rotation.is_indirect(one)]
+
     def hand_over(self, endpoint: Endpoint) -> Line | None:
         """Hand the standby to a connection attempt, if it leads to that endpoint."""
         if self._ready is None or endpoint != self.endpoint:
@@ -109,7 +143,13 @@ class Standby:
     def resume(self, greeting: HelloResult) -> None:
         """Start maintaining the standby, because the client has connected."""
         self.pause()
-        self._task = asyncio.create_task(self._maintain(greeting), name="coordinator-standby")
+        self._new_until = min(self._new_until, now() + FIRST_SECONDS[1])
+        rotation = self._rotation
+        # The greeting's first URL is the current member's own.
+        learned = set(rotation.all) - set(rotation.given)
+        advertised = (one for one in learned if one.url in greeting.endpoints[:1])
+        self._own = {rotation.current(), *advertised}
+        self._task = asyncio.create_task(self._maintain(), name="coordinator-standby")
         self._task.add_done_callback(log_crash)
 
     def pause(self) -> None:
@@ -117,6 +157,8 @@ class Standby:
         if self._task is not None:
             self._task.cancel()
             self._task = None
+        while self._questions:
+            self._questions.popitem()[1].cancel()
 
     def sockets(self) -> list[WebSocket]:
         """Return the standby's socket, if there is one."""
@@ -128,20 +170,16 @@ class Standby:
             self._ready.close()
             self._ready = None
 
-    async def _maintain(self, greeting: HelloResult) -> None:
-        rotation = self._rotation
+    async def _maintain(self) -> None:
         misses = 0
-        # The greeting's first URL is the current member's own.
-        learned = set(rotation.all) - set(rotation.given)
-        own = {rotation.current(), *(one for one in learned if one.url in greeting.endpoints[:1])}
-        await self._adopt_spare(own)
+        await self._adopt_spare()
         while True:
             await asyncio.sleep(
                 _random.uniform(*NEXT_SECONDS if self._has_waited else FIRST_SECONDS)
             )
             self._has_waited = True
             # Each pass asks again: members get upgraded, and a load balancer may choose another.
-            unsuitable = set(own)
+            unsuitable = set(self._own)
             ranking = self._ranking()
             if not await self._open_best(ranking, unsuitable):
                 continue
@@ -154,10 +192,10 @@ class Standby:
             else:
                 await asyncio.wait([self._ready.socket.lost], timeout=pause)
 
-    async def _adopt_spare(self, own: set[Endpoint]) -> None:
+    async def _adopt_spare(self) -> None:
         """Turn a slower connection attempt into the standby, before its member closes it."""
         endpoint = self._connection.lines.reusable_endpoint()
-        if self.endpoint is None and endpoint is not None and endpoint not in own:
+        if self.endpoint is None and endpoint is not None and endpoint not in self._own:
             await self._open(endpoint, set())
 
     async def _open_best(self, ranking: list[Endpoint], unsuitable: set[Endpoint]) -> bool:

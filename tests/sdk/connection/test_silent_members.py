@@ -295,3 +295,49 @@ def test_a_frozen_member_does_not_use_up_the_timeout_of_a_stream():
                 assert client.endpoint != members[1].url
 
     play(scene)
+
+
+@pytest.mark.parametrize(("frozen", "seconds"), [(1, 1.5), (0, 2.5)])
+def test_a_new_client_leaves_a_frozen_member_without_a_report(frozen: int, seconds: float):
+    async def scene(members: list[Member]) -> None:
+        async with Client(members[frozen].url) as client, client.leases.grant(10) as lease:
+            members[frozen].host.pause(60)
+            async with asyncio.timeout(seconds):
+                await client.kv.put("key", "value", lease=lease.id)
+            stored = await client.kv.get("key")
+            assert stored is not None
+            assert stored.version == 1
+
+    play(scene)
+
+
+@pytest.mark.parametrize("own", [0, 1])
+@pytest.mark.parametrize(("others", "seconds"), [(0.9, 0.9), (1.5, 1.9), (3, 3.6), (0, 0.9)])
+def test_a_new_client_stays_through_a_pause_of_the_whole_cluster_or_a_short_stall(
+    own: int, others: float, seconds: float
+):
+    async def scene(members: list[Member]) -> None:
+        async with Client(members[own].url) as client:
+            greeting = client._link.hello
+            for member in members:
+                member.host.pause(seconds if member is members[own] else others)
+            writing = asyncio.ensure_future(client.kv.put("key", "value"))
+            await asyncio.sleep(seconds + 0.3)
+            assert client.connected
+            assert client._link.hello is greeting
+            await writing
+
+    play(scene)
+
+
+def test_a_new_client_stays_while_all_disks_are_slow():
+    async def scene(members: list[Member]) -> None:
+        async with Client(members[1].url) as client:
+            greeting = client._link.hello
+            for member in members:
+                member.host.disk.stalled_until = asyncio.get_running_loop().time() + 3
+            await client.kv.put("key", "value")
+            assert client._link.hello is greeting
+            assert client._link.standby.endpoint is None
+
+    play(scene)
