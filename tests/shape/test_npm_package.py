@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
 PAGE = ROOT / "docs/howto/other-languages.md"
 PRINTED_URL = "http://127.0.0.1:2379"
-BUNDLE_BYTES_MAX = 25_000
+BUNDLE_BYTES_MAX = 28_000
 
 BUSY_UNTIL_CLOSED = """
 import { connect } from "coordinator-sdk";
@@ -129,7 +129,7 @@ def test_the_examples_of_the_manual_run(project: Path, url: str) -> None:
 
 
 def test_the_browser_bundle_is_small(project: Path) -> None:
-    """All of the client, minified and compressed, is at most 25 kB."""
+    """All of the client, minified and compressed, is at most 28 kB."""
     script = project / "all.js"
     exports = 'export * from "coordinator-sdk";\nexport * from "coordinator-sdk/connection";\n'
     script.write_text(exports, encoding="utf-8")

@@ -114,6 +114,11 @@ export class RenewedSession implements Session {
     return !this.#loss;
   }
 
+  /** How long it stays trusted without another renewal. */
+  get remainingMs(): number {
+    return this.#deadline - now();
+  }
+
   get isIdle(): boolean {
     return !this.#tickets.size && !this.#dependents.size;
   }
@@ -195,11 +200,10 @@ export class RenewedSession implements Session {
     return this.close();
   }
 
-  /** Close the session in the cluster. Temporary refusals are retried until it would have expired anyway. */
+  /** Close the session in the cluster. Temporary refusals are retried for good, because nothing expires in an outage. */
   async #sendClose(): Promise<void> {
     const { connection } = this;
-    const expiresAt = now() + this.ttlMs;
-    for (let failures = 1; now() < expiresAt; failures++) {
+    for (let failures = 1; ; failures++) {
       try {
         await connection.call("sessions.close", { session: this.id });
         return;
@@ -301,6 +305,11 @@ export class SessionPool {
       let shortest = Math.min(...this.#opening.keys());
       for (const session of this.#live) shortest = Math.min(shortest, session.ttlMs);
       return shortest;
+    };
+    this.connection._remainingMs = () => {
+      let least = Infinity;
+      for (const session of this.#live) least = Math.min(least, session.remainingMs);
+      return least;
     };
     // A session may now hold what the program has released, or lack what it has acquired.
     this.connection._onLostCommits = () => {

@@ -27,7 +27,10 @@ class Member {
   readonly served: string[] = [];
   /** How long it takes to get an answer from the leader. */
   leaderMs = 0;
+  putMs = 2 * STEP_MS;
   hasStandbys = true;
+  /** Whether it answers the greetings that need the leader. */
+  registersClients = true;
   features = ["stall_detection"];
   ttlMs = 10_000;
   handshakeMs = 1;
@@ -114,7 +117,7 @@ function simulate(t: TestContext) {
         const result = this.serve(op, params, leaderless_ms);
         const answer = typeof result === "string" ? { type: "error", error: { code: result } } : { type: "result", result };
         const deliver = () => this.onmessage?.({ data: JSON.stringify({ id, header, ...answer }) });
-        if (op === "kv.put") setTimeout(deliver, 2 * STEP_MS);
+        if (op === "kv.put") setTimeout(deliver, member.putMs);
         else if (result && member.leaderMs) setTimeout(deliver, member.leaderMs);
         else if (result) queueMicrotask(deliver);
       }
@@ -134,6 +137,7 @@ function simulate(t: TestContext) {
       if (![NO_ID, member.cluster].includes(params.cluster)) return "cluster_mismatch";
       const isStandby = member.hasStandbys && params.features.includes("standby");
       if (isStandby && leaderless_ms) return "no_leader";
+      if (!isStandby && !member.registersClients) return undefined;
       this.isGreeted = !isStandby;
       this.wantsReports = isStandby && params.features.includes("silent_members");
       const facts = { cluster: member.cluster, member: member.url, endpoints: [member.url, ...urls], leaderless_ms };
@@ -682,3 +686,160 @@ for (const blockMs of [0, 2600]) {
     assert.equal(/the event loop was blocked/.test(session.signal.reason.message), blockMs > 0);
   });
 }
+
+/** Call `kv.put`, and return how long its answer takes. */
+async function timePut(client: Connection, pass: (ms: number) => Promise<void>, value = "v"): Promise<number> {
+  const began = performance.now();
+  const put = { isDone: false };
+  const answer = client.call("kv.put", { key: "k", value }).finally(() => (put.isDone = true));
+  while (!put.isDone) await pass(STEP_MS);
+  await answer;
+  return performance.now() - began;
+}
+
+for (const given of [1, 3]) {
+  test(`a new client with ${given} given endpoints leaves a frozen member in about a second`, async (t) => {
+    const { members, urls, pass, open, count } = simulate(t);
+    const client = open({ endpoints: urls.slice(0, given), spread: "none" });
+    await pass(500);
+    await timePut(client, pass, "v".repeat(100_000));
+    members[0].state = "frozen";
+    assert.ok((await timePut(client, pass)) <= 1500);
+    assert.deepEqual(count("handshakes").toSorted(), [0, 1, 1]);
+  });
+}
+
+for (const state of ["down", "frozen"] as const) {
+  test(`a new client passes over an endpoint that is ${state} when it compares members`, async (t) => {
+    const { members, pass, open } = simulate(t);
+    const client = open({ spread: "none" });
+    await pass(500);
+    members[0].state = "frozen";
+    members[1].state = state;
+    assert.ok((await timePut(client, pass)) <= 2200);
+  });
+}
+
+test("a new client finds another member through a balancer", async (t) => {
+  const { members, network, pass, open } = simulate(t);
+  Object.assign(network, { next: [members[0]], isFirewalled: true });
+  const client = open({ endpoints: BALANCERS.slice(0, 1) });
+  await pass(500);
+  members[0].state = "frozen";
+  assert.ok((await timePut(client, pass)) <= 1500);
+});
+
+for (const [title, lateMs, value] of [
+  ["is 300 ms away", 300, "v"],
+  ["receives a slow upload", 3000, "v".repeat(16_000)],
+] as const) {
+  test(`a new client asks no other member while its own ${title}`, async (t) => {
+    const { members, pass, open, count } = simulate(t);
+    const client = open({ spread: "none" });
+    await pass(500);
+    Object.assign(members[0], { leaderMs: lateMs, putMs: 3000 });
+    await timePut(client, pass, value);
+    assert.deepEqual(count("handshakes"), [1, 0, 0]);
+  });
+}
+
+test("a new client stays through a pause of the whole cluster that its member leaves last", async (t) => {
+  const { members, pass, open } = simulate(t);
+  const client = open({ spread: "none" });
+  await pass(500);
+  const { hello } = client;
+  for (const member of members) member.busyUntil = performance.now() + 1500;
+  Object.assign(members[0], { leaderMs: 1900, putMs: 2000 });
+  await timePut(client, pass);
+  assert.equal(client.hello, hello);
+});
+
+test("a blocked event loop does not move a new client", async (t) => {
+  const { members, pass, block, open, count } = simulate(t);
+  const client = open({ spread: "none" });
+  await pass(500);
+  members[0].putMs = 3000;
+  await timePut(client, (ms) => pass(ms).then(() => block(1000)));
+  assert.deepEqual(count("handshakes"), [1, 0, 0]);
+});
+
+test("neither an idle client nor a long-running one compares members", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  for (const member of members) member.hasStandbys = false;
+  const old = open({ spread: "none" });
+  await pass(SETTLED_MS);
+  open({ spread: "none" });
+  await pass(500);
+  const before = count("handshakes");
+  members[0].state = "frozen";
+  old.call("kv.put", { key: "k", value: "v" }).catch(() => {});
+  await pass(3500);
+  assert.deepEqual(count("handshakes"), before);
+});
+
+test("near a session's deadline, silent endpoints are passed over more quickly", async (t) => {
+  const { members, urls, pass } = simulate(t);
+  const client = await connect({ endpoints: urls, spread: "none", connectTimeoutMs: 0 });
+  const [session] = await Promise.all([client.sessions.open(), pass(STEP_MS * 2)]);
+  members[0].refusals = { "leases.keepalive": "" };
+  await pass(6000);
+  members[1].state = members[2].state = "frozen";
+  while (client.connection.state === "connected") await pass(STEP_MS);
+  members[0].refusals = {};
+  await pass(5000);
+  const { alive } = session;
+  await Promise.all([client.close(), pass(500)]);
+  assert.ok(alive);
+});
+
+for (const credentials of [{}, { user: "app", password: "secret" }]) {
+  const title = "user" in credentials ? "a login" : "a greeting";
+
+  test(`${title} on a dead standby does not block the only reachable member`, async (t) => {
+    const { members, pass, open } = simulate(t);
+    const client = open({ spread: "none", ...credentials });
+    await pass(SETTLED_MS);
+    for (const socket of members[1].sockets) socket.send = () => {};
+    members[0].kill();
+    members[2].kill();
+    await pass(3000);
+    assert.deepEqual([client.state, members[1].handshakes], ["connected", 2]);
+  });
+}
+
+test("a slow greeting on a live standby causes no second handshake there", async (t) => {
+  const { members, pass, open } = simulate(t);
+  open({ spread: "none" });
+  await pass(SETTLED_MS);
+  members[1].registersClients = false;
+  members[0].kill();
+  members[2].kill();
+  await pass(10_000);
+  assert.equal(members[1].handshakes, 1);
+});
+
+test("a session that an outage has cost is closed however long that lasts", async (t) => {
+  const { members, urls, pass, register } = simulate(t);
+  const client = await register(urls);
+  await Promise.all([client.sessions.open(), pass(500)]);
+  for (const member of members) member.kill();
+  await pass(120_000);
+  members[0].state = "up";
+  await pass(15_000);
+  assert.equal(members[0].served.filter((op) => op === "sessions.close").length, 2);
+});
+
+test("a call causes at most one early move, so that a slow download does not start again and again", async (t) => {
+  const { members, pass, open } = simulate(t);
+  const client = open({ spread: "none" });
+  await pass(500);
+  members[0].state = "frozen";
+  client.call("kv.range", { key: "" }).catch(() => {});
+  await pass(1500);
+  const { hello } = client;
+  members[1].state = members[2].state = "frozen";
+  const before = members.map(({ handshakes }) => handshakes);
+  await pass(2000);
+  assert.equal(client.hello, hello);
+  assert.deepEqual(members.map(({ handshakes }) => handshakes), before);
+});

@@ -20,7 +20,7 @@ import {
   type Result,
   type ServerMessage,
 } from "./messages.ts";
-import { type Spread, Standby } from "./standby.ts";
+import { type Spread, Standby, STANDBY_FEATURES } from "./standby.ts";
 
 const TICK_MS = 100;
 const CALL_TIMEOUT_MS = 30_000;
@@ -28,6 +28,10 @@ const CALL_TIMEOUT_MS = 30_000;
 const SILENCE_MS = 6000;
 /** How long a member that the cluster reports as silent gets to answer a ping. */
 const SUSPECT_MS = 250;
+/** The pause before each step of a comparison of members; it exceeds the longest supported round trip. */
+const COMPARE_MS = 400;
+/** How slowly an upload may arrive before a comparison counts its member as silent. */
+const SLOW_LINK_BYTES_PER_MS = 4;
 /** A client that only receives sends a ping this often, as a download delays the member's pings. */
 const UNHEARD_MS = 5000;
 /** A message that takes longer to arrive shows that calls wait for the link, not for the member. */
@@ -114,6 +118,8 @@ export type ParamsSource<K extends Operation> = Params<K> | (() => Params<K>);
 export class Connection {
   /** Returns the shortest TTL that depends on this connection; failures are detected in time to save it. */
   shortestTtlMs: () => number = () => Infinity;
+  /** Returns the time until the first session is lost, unless it is renewed. @internal */
+  _remainingMs: () => number = () => Infinity;
   /** Called when a database failover has lost changes that this client had seen. @internal */
   _onLostCommits: () => void = ignore;
 
@@ -143,6 +149,10 @@ export class Connection {
   #greetedAt = 0;
   /** When the member is given up after a report of its silence; infinite once it is heard from. */
   #leaveAt = Infinity;
+  /** When each step of the comparison was taken: first the ping, then the questions to other members. */
+  #comparedAt: number[] = [];
+  /** The size of the largest message that may still be on its way. */
+  #uploadBytes = 0;
   #isFlushDue = false;
   /** Whether calls wait for a new token. */
   #needsToken = false;
@@ -160,7 +170,9 @@ export class Connection {
     this.#authentication = new Authentication(options);
     this.#connector = new Connector(this.#endpoints, {
       shortestTtlMs: () => this.shortestTtlMs(),
+      remainingMs: () => this._remainingMs(),
       open: (endpoint) => this.#openAttempt(endpoint),
+      test: (send) => this.#test(send),
       greet: (send) => this.#greet(send),
       greeted: (line, hello) => this.#onGreeted(line, hello),
       adopt: (line) => this.#standby.adopt(line),
@@ -404,8 +416,11 @@ export class Connection {
     const batchBytesMax = Math.min(BATCH_BYTES_MAX, hello.max_request_bytes);
     let batch: string[] = [];
     let batchBytes = 0;
+    if (!conversation.oldestCall) this.#uploadBytes = 0;
     const sendBatch = () => {
-      if (batch.length) socket.send(batch.length > 1 ? `[${batch.join()}]` : batch.join());
+      const text = batch.length > 1 ? `[${batch.join()}]` : batch.join();
+      if (text) socket.send(text);
+      this.#uploadBytes = Math.max(this.#uploadBytes, text.length);
       batch = [];
       batchBytes = 0;
     };
@@ -447,8 +462,7 @@ export class Connection {
 
   #onMessage(message: ServerMessage): void {
     const [previous, line, { header }] = [this.#header, this.#line, message];
-    this.#heardAt = performance.now();
-    this.#leaveAt = Infinity;
+    this.#onHeard();
     this.#header = header;
     this.#observe(this.endpoint, message);
     const revealsState = message.type === "item" || ("id" in message && this.#conversation.revealsState(message.id));
@@ -470,9 +484,14 @@ export class Connection {
     this.#flushSoon();
   }
 
-  #onProgress(elapsedMs: number): void {
+  #onHeard(): void {
     this.#heardAt = performance.now();
     this.#leaveAt = Infinity;
+    this.#comparedAt.length = 0;
+  }
+
+  #onProgress(elapsedMs: number): void {
+    this.#onHeard();
     if (elapsedMs >= SLOW_MESSAGE_MS) this.#conversation.busyAt = now();
   }
 
@@ -540,9 +559,9 @@ export class Connection {
     this.#flushSoon();
   }
 
-  #suspect(): void {
+  #suspect(timeoutMs = SUSPECT_MS): void {
     if (!this.#line) return;
-    this.#leaveAt = Math.min(this.#leaveAt, performance.now() + SUSPECT_MS);
+    this.#leaveAt = Math.min(this.#leaveAt, performance.now() + timeoutMs);
     this.#sendNow(this.#line, "ping", {}).catch(ignore);
   }
 
@@ -552,7 +571,7 @@ export class Connection {
     const time = performance.now();
     const limit = Math.min(SILENCE_MS, this.shortestTtlMs() / 2) / 2;
     if (time >= this.#leaveAt) {
-      this.#onLost(lost(`${this.endpoint} has stopped responding to this client and to the leader`));
+      this.#onLost(lost(`${this.endpoint} has stopped responding, unlike other members`));
     } else if (this.#pingedAt > this.#heardAt) {
       if (time - this.#pingedAt > limit) this.#onLost(lost(`${this.endpoint} has stopped responding`));
     } else if (time - this.#heardAt > limit) {
@@ -561,6 +580,31 @@ export class Connection {
     } else if (this.#line.socket && time - this.#line.socket.sentAt > UNHEARD_MS) {
       this.#sendNow(this.#line, "ping", {}).catch(ignore);
     }
+    if (this.#line && time >= this.#comparisonTime()) this.#compare(this.#line, time);
+  }
+
+  /** Return when the next step of a comparison is due. Only a client that is too new for a standby compares members. */
+  #comparisonTime(): number {
+    const { oldestCall: call, busyAt } = this.#conversation;
+    // An earlier connection or a slow transfer explains a wait.
+    if (!call || call.wasInterrupted || call.sentAt < busyAt || !this.#standby.canCompare) return Infinity;
+    const steppedAt = this.#comparedAt.at(-1);
+    if (steppedAt !== undefined) return steppedAt + COMPARE_MS;
+    const sentAt = performance.now() - (now() - call.sentAt);
+    // A member that is only slow gets ever fewer pings.
+    const pauseMs = Math.max(COMPARE_MS, this.#heardAt - sentAt);
+    return Math.max(sentAt, this.#heardAt) + pauseMs + this.#uploadBytes / SLOW_LINK_BYTES_PER_MS;
+  }
+
+  /** Take the next step. Each waits for the last, so a blocked event loop skips none. */
+  #compare(line: Line, time: number): void {
+    const steps = this.#comparedAt.push(time);
+    if (steps === 1) return void this.#sendNow(line, "ping", {}).catch(ignore);
+    void this.#standby.askAnother(steps - 2).then((hasAnswered) => {
+      const askedAt = this.#comparedAt[1];
+      // The longer the others took, the more likely it is that the whole cluster was paused or busy.
+      if (hasAnswered && askedAt !== undefined) this.#suspect(Math.max(SUSPECT_MS, performance.now() - askedAt));
+    });
   }
 
   async #renewTokenIfDue(): Promise<void> {
@@ -602,6 +646,12 @@ export class Connection {
 
   #openLine(endpoint: string): Line {
     return new Line(endpoint, () => this.#conversation.takeId(), this.#options.createWebSocket);
+  }
+
+  /** Ask for something that the member answers by itself, unless presenting the token does that anyway. */
+  async #test(send: Send): Promise<void> {
+    if (this.#authentication.token) return;
+    await send("hello", { cluster: this.#cluster, features: STANDBY_FEATURES }).catch(ignore);
   }
 
   async #greet(send: Send): Promise<Result<"hello">> {
@@ -690,6 +740,7 @@ export class Connection {
     this.#needsToken = false;
     this.#pingedAt = 0;
     this.#leaveAt = Infinity;
+    this.#comparedAt.length = 0;
   }
 
   #setState(state: ConnectionState, error: CoordinatorError | undefined): void {

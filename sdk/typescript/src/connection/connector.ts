@@ -4,6 +4,9 @@
  * A slow attempt may still succeed, and the member may already have paid for its handshake. So it stays open, and
  * the next endpoint is tried beside it. The open attempts are limited, so slow members get no more load.
  *
+ * An attempt may continue on a line that was opened earlier, and has died unnoticed. It counts toward the limit only
+ * once the member has answered on it.
+ *
  * A firewall may drop the packets to learned endpoints, so a given endpoint is tried beside each of them.
  */
 
@@ -28,8 +31,12 @@ export type Send = <K extends Operation>(op: K, params: Params<K>) => Promise<Re
 /** What `Connector` needs of the connection that it works for. */
 interface Host {
   shortestTtlMs(): number;
+  /** Return the time until the first session is lost. */
+  remainingMs(): number;
   /** Return a line for an attempt. */
   open(endpoint: string): Line;
+  /** Make sure that the member's first answer on a line that was open already is a quick one. */
+  test(send: Send): Promise<void>;
   /** Present the credential, and greet the member. */
   greet(send: Send): Promise<Result<"hello">>;
   greeted(line: Line, hello: Result<"hello">): void;
@@ -51,6 +58,8 @@ export class Connector {
   readonly #attempts = new Set<Line>();
   /** The attempts whose handshake is done, and which have begun to greet their member. */
   readonly #greeting = new WeakSet<Line>();
+  /** The attempts that were open already, and have had no answer since they began. */
+  readonly #inDoubt = new WeakSet<Line>();
   /** The endpoints whose last attempt was refused permanently. */
   readonly #refusals = new Map<string, CoordinatorError>();
   /** The attempt whose turn it is; undefined during a pause. */
@@ -73,10 +82,7 @@ export class Connector {
    * Try the current endpoint after a pause; by default, after that between two rounds.
    * With `isReachable`, it has answered recently, so it is tried alone.
    */
-  start(
-    pauseMs = backoff(this.#turns / this.#endpoints.all.length, this.#host.shortestTtlMs() / 16),
-    isReachable = false,
-  ): void {
+  start(pauseMs = this.#pauseMs(), isReachable = false): void {
     clearTimeout(this.#timer);
     this.#awaited = undefined;
     this.#timer = after(pauseMs, () => {
@@ -101,7 +107,7 @@ export class Connector {
 
   /** Begin an attempt at an endpoint; if it has enough open ones, return the last of those. */
   #attempt(endpoint: string): Line {
-    const open = [...this.#attempts].filter((line) => line.endpoint === endpoint);
+    const open = [...this.#attempts].filter((line) => line.endpoint === endpoint && !this.#inDoubt.has(line));
     // A load balancer may have passed the earlier attempts to a frozen member.
     const share = BALANCER_ATTEMPTS_MAX / this.#endpoints.given.length;
     const attemptsMax = this.#endpoints.mayBalance(endpoint) ? share : 1;
@@ -121,14 +127,17 @@ export class Connector {
     this.#attempts.add(line);
     const onFailure = (error: CoordinatorError) => this.#onFailure(line, error);
     line.onFailure = onFailure;
+    if (line.isOpen) this.#inDoubt.add(line);
     const send: Send = (op, params) => {
       this.#extend(line, op === "auth.login" ? LOGIN_MS : undefined);
-      return line.ask(op, params);
+      return line.ask(op, params).finally(() => this.#inDoubt.delete(line));
     };
     const exchange = async () => {
       // The line may have been adopted meanwhile, and even have become a later attempt.
       if (line.onFailure !== onFailure) return undefined;
       this.#greeting.add(line);
+      if (this.#inDoubt.has(line)) await this.#host.test(send);
+      if (line.error) return undefined;
       this.#extend(line, LOGIN_MS); // A token function may be slow as well.
       return this.#host.greet(send);
     };
@@ -147,8 +156,20 @@ export class Connector {
     return line;
   }
 
+  /** Return the pause between two rounds. */
+  #pauseMs(): number {
+    const longestMs = Math.min(this.#host.shortestTtlMs() / 16, this.#patienceMs() / 2);
+    return backoff(this.#turns / this.#endpoints.all.length, longestMs);
+  }
+
+  /** Return how long a step may take: less if a session is at stake, and ever less as its deadline nears. */
+  #patienceMs(): number {
+    const sessionMs = Math.min(this.#host.shortestTtlMs() / 8, this.#host.remainingMs() / 4);
+    return Math.max(PATIENCE_MIN_MS, sessionMs);
+  }
+
   /** Give the turn to an attempt for its next step, so that no other begins while one makes progress. */
-  #extend(line: Line, ms = Math.max(PATIENCE_MIN_MS, Math.min(PATIENCE_MS, this.#host.shortestTtlMs() / 8))): void {
+  #extend(line: Line, ms = Math.min(PATIENCE_MS, this.#patienceMs())): void {
     if (!this.#awaited || line.error) return;
     this.#awaited = line;
     clearTimeout(this.#timer);

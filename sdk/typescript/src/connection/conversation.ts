@@ -83,6 +83,8 @@ export class Call {
   sentAt = 0;
   retryAt = 0;
   refusals = 0;
+  /** Whether an attempt was sent on an earlier connection. */
+  wasInterrupted = false;
   moves = 0;
   refusal: CoordinatorError | undefined;
   wasReauthenticated = false;
@@ -321,7 +323,10 @@ export class Conversation {
     for (const call of [...this.#pending]) {
       if (call.request.mode === "once" || call.request.mode === "notice" || (call.isSent && !this.#isResent(call))) {
         ended.push(call);
-      } else if (call.isSent) this.#retry(call, call.isChange, undefined);
+      } else if (call.isSent) {
+        call.wasInterrupted = true;
+        this.#retry(call, call.isChange, undefined);
+      }
     }
     for (const call of ended) this.fail(call, error);
   }
@@ -348,6 +353,12 @@ export class Conversation {
       const silence = new CoordinatorError(code, `no response within ${call.request.timeoutMs} ms`);
       this.fail(call, obstacle() ?? call.refusal ?? silence);
     }
+  }
+
+  /** The program's oldest call that awaits its answer. */
+  get oldestCall(): Call | undefined {
+    for (const call of this.#byId.values()) if (call.isSent && call.request.mode !== "once") return call;
+    return undefined;
   }
 
   /** Whether a call has been unanswered for `SLOW_CALL_MS`. */

@@ -19,6 +19,8 @@ export class Line {
   /** Resolves when the handshake is done, and rejects if the line is closed first. */
   readonly opened: Promise<void>;
   socket: Socket | undefined;
+  /** Whether the handshake is done. */
+  isOpen = false;
   /** The header of the last message. */
   header: Header | undefined;
   /** Why the line is closed; undefined while it is open. */
@@ -47,7 +49,7 @@ export class Line {
         queueMicrotask(() => this.fail(lost(`${endpoint}: ${String(error)}`)));
       }
     });
-    this.opened.catch(ignore);
+    this.opened.then(() => (this.isOpen = true), ignore);
   }
 
   /** Run `exchange` once the line is open. The line fails unless each is done within `GREETING_MS`. */

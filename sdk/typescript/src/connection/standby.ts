@@ -19,7 +19,7 @@ import type { Result } from "./messages.ts";
 
 export type Spread = "given" | "all" | "none";
 
-/** When a new client opens its first standby; a short-lived program never does. */
+/** When a new client opens its first standby, unless its member falls silent earlier. */
 export const FIRST_MS = [10_000, 25_000] as const;
 /** When it opens a later one, so that a fleet's handshakes are spread out. */
 const NEXT_MS = [3000, 10_000] as const;
@@ -39,6 +39,9 @@ const ELECTION_MS = 500;
 const LONG_ELECTION_MS = 5000;
 /** The backoff at a load balancer skips its shortest pauses, because each question there costs a handshake. */
 const BALANCER_BACKOFF_STEPS = 3;
+
+/** With `alone`, a member that does not know standbys answers even without a leader. */
+export const STANDBY_FEATURES = ["standby", "alone", "silent_members"];
 
 /** What `Standby` needs of the connection that it works for. */
 interface Host {
@@ -105,6 +108,21 @@ export class Standby {
   /** Where the client should move once its calls in flight are answered; undefined if it should stay. */
   get destination(): string | undefined {
     return this.#moveUntil && now() < this.#moveUntil && this.#host.mayMove() ? this.endpoint : undefined;
+  }
+
+  /** Whether the client is too new for a standby, and knows another member. */
+  get canCompare(): boolean {
+    return now() < this.#firstAt && this.#others().length > 0;
+  }
+
+  /** Ask the endpoint whose turn it is for a standby; resolve with whether another member has granted one. */
+  async askAnother(turn: number): Promise<boolean> {
+    const { given, current } = this.#endpoints;
+    // A firewall may hide the learned endpoints, and a balancer may choose the same member.
+    const order = (one: string) => (one === this.endpoint ? 0 : one === current ? 2 : given.includes(one) ? 1 : 3);
+    const others = this.#others().sort((a, b) => order(a) - order(b));
+    const endpoint = others[turn % others.length] ?? current;
+    return (await this.#ask(endpoint)) && endpoint === this.endpoint;
   }
 
   /** Hand the standby, or a line that is still opening, to an attempt to connect to the same endpoint. */
@@ -194,19 +212,29 @@ export class Standby {
     return all.toSorted((a, b) => this.#rank(a) - this.#rank(b));
   }
 
+  /** The endpoints that accept this client. Members refuse the pages of other origins, unless configured otherwise. */
+  get #usable(): readonly string[] {
+    return hasOrigin() && this.#spread !== "all" ? this.#endpoints.given : this.#endpoints.all;
+  }
+
+  /** Return the endpoints that may lead to another member. */
+  #others(): string[] {
+    const [own, ...rest] = this.#hello?.endpoints ?? []; // The member lists its own URL first.
+    const same = rest.length ? [own] : [own, this.#endpoints.current];
+    return this.#ranking().filter((one) => this.#usable.includes(one) && !same.includes(one));
+  }
+
   #rank(endpoint: string): number {
     return this.#ranks.get(endpoint) ?? 1;
   }
 
   async #maintain(): Promise<void> {
-    const [hello, { all, given, current }] = [this.#hello, this.#endpoints];
+    const [hello, { given, current }] = [this.#hello, this.#endpoints];
     this.#dueAt = Infinity;
     const own = hello?.endpoints[0]; // The member lists its own URL first.
     // Each pass asks again: members get upgraded, and a load balancer may choose another.
     this.#unsuitable = new Set([current, own && given.includes(own) ? undefined : own]);
-    // Members refuse the pages of other origins, unless they were configured to accept them.
-    const usable = hasOrigin() && this.#spread !== "all" ? given : all;
-    const wanted = this.#ranking().filter((endpoint) => usable.includes(endpoint) && !this.#unsuitable.has(endpoint));
+    const wanted = this.#ranking().filter((one) => this.#usable.includes(one) && !this.#unsuitable.has(one));
     for (const endpoint of wanted) {
       const hasLeader = await this.#ask(endpoint);
       if (hello !== this.#hello) return;
@@ -247,8 +275,7 @@ export class Standby {
         if (!isOurs()) return undefined;
         const token = this.#host.token();
         if (token) line.ask("auth.reauthenticate", { token }).catch(ignore);
-        // With `alone`, a member that does not know standbys answers even without a leader.
-        return line.ask("hello", { cluster: this.#host.cluster(), features: ["standby", "alone", "silent_members"] });
+        return line.ask("hello", { cluster: this.#host.cluster(), features: STANDBY_FEATURES });
       });
       // While the client fails over, the standby that it has chosen must not be replaced.
       if (!hello || !isOurs() || !this.#hello) return false;
