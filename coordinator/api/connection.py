@@ -186,6 +186,7 @@ class Connection(Responder):
             succeeds.
         tls: Its `ssl.SSLObject`; None without TLS.
         is_full: Whether the client reads too slowly; its streams are paused meanwhile.
+        receipts: How often data has arrived from the client; always 0 unless it is a WebSocket.
         is_awaiting_token: Whether its token has expired, and its streams end soon unless the client
             sends another one.
         in_flight: The number of unanswered requests that count towards the connection's limit. Only
@@ -217,6 +218,7 @@ class Connection(Responder):
         self.codec = codec
         self.limits = limits
         self.is_full = False
+        self.receipts = 0
         self.is_closed = False
         self.is_awaiting_token = False
         self.in_flight = 0

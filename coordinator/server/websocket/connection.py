@@ -366,6 +366,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def data_received(self, data: bytes) -> None:
         """Receive bytes, and serve all complete messages."""
         self._silence_s = 0.0
+        self.receipts += 1
         if not self._is_open:
             self._handshake(data)
             return

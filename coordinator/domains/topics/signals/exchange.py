@@ -101,7 +101,7 @@ class Exchange:
         servers = self._servers.get(namespace)
         if servers is None:
             on_idle = partial(self._forget_servers, namespace)
-            servers = Servers(self._loop.call_later, self._abandoned, on_idle)
+            servers = Servers(self._loop.time, self._loop.call_later, self._abandoned, on_idle)
             self._servers[namespace] = servers
         return servers
 

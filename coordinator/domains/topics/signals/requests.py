@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
 from coordinator.domains.topics.signals.between_members import Answered, PassedRequest
-from coordinator.domains.topics.signals.servers import RequestTimer
+from coordinator.domains.topics.signals.servers import SILENT_SECONDS, RequestTimer
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
@@ -42,8 +42,6 @@ REQUEST_BYTES: Final = 1024
 """The memory counted for a request beside its payload and headers."""
 DECLINED_SECONDS: Final = 1.0
 """For how long a member that had no server is asked last."""
-SILENT_SECONDS: Final = 30.0
-"""The same for a member whose answer timed out: its failure may take this long to detect."""
 DECLINED_MAX: Final = 10_000
 
 
@@ -206,8 +204,8 @@ class Requests:
         """
         request = question.request
         namespace, topic = request.namespace, request.topic
-        # The lowest wins: (has declined lately, open requests, is remote, member id).
-        best: tuple[bool, int, bool, int] | None = None
+        # The lowest wins: (is silent, has declined lately, load, is remote, member id).
+        best: tuple[bool, bool, int, bool, int] | None = None
         server: ServingStream | None = None
         if self._own not in question.tried:
             servers = self._servers(namespace)
@@ -215,11 +213,12 @@ class Requests:
                 server, is_served = servers.find(topic)
                 question.is_busy = question.is_busy or (is_served and server is None)
             if server is not None:
-                best = False, len(server.pending), False, self._own
+                is_silent, load = server.rank(self._now())
+                best = is_silent, False, load, False, self._own
         for member in self._others.present():
             if member not in question.tried:
                 has_declined = self._declined.get((member, namespace, topic), 0.0) > self._now()
-                rank = has_declined, self._count_at[member], True, member
+                rank = False, has_declined, self._count_at[member], True, member
                 best = rank if best is None else min(best, rank)
         member = 0 if best is None else best[-1]
         return member, server if member == self._own else None
