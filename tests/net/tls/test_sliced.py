@@ -3,12 +3,13 @@
 import asyncio
 import random
 import socket
-from contextlib import asynccontextmanager
+import ssl
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 import uvloop
 
-from coordinator.net.delivery import lag_of
+from coordinator.net.delivery import is_input_over, lag_of
 from coordinator.net.tls.sliced import HIGH_BYTES, SLICE_BYTES, SlicedTransport
 from tests.net.tls.listening import listening
 from tests.support.waiting import until
@@ -122,5 +123,67 @@ def test_a_closing_connection_waits_only_for_a_client_that_reads(tmp_path, run):
             assert "lost" not in sender.events
             transport._await_reader(-len(DATA) * 2)
             await until(lambda: "lost" in sender.events)
+
+    run(scene())
+
+
+@pytest.mark.parametrize("method", ["write", "writelines", "write_message"])
+@pytest.mark.parametrize("ends_tls", [False, True], ids=["tcp", "tls"])
+def test_output_for_a_client_that_has_left_is_not_logged(tmp_path, run, caplog, method, ends_tls):
+    """The client leaves while the kernel takes no more output for it, as after a partition."""
+
+    async def scene():
+        sender = Sender()
+        async with listening(tmp_path) as port:
+            port.listener.make = lambda: SlicedTransport(sender)
+            with await asyncio.to_thread(dial_without_reading, port) as client:
+                await until(lambda: sender.transport)
+                transport = sender.transport
+                fill_the_kernel(transport)
+                if ends_tls:
+                    client.setblocking(False)
+                    with suppress(ssl.SSLError):
+                        client.unwrap()
+                else:
+                    client.shutdown(socket.SHUT_WR)
+                await until(lambda: transport.is_closing() or is_input_over(transport._descriptor))
+                for _ in range(50):
+                    await asyncio.sleep(0)
+                    getattr(transport, method)(b"news" if method == "write" else [b"news"])
+                assert transport.is_closing()
+            await until(lambda: "lost" in sender.events)
+
+    run(scene())
+    assert not caplog.records
+
+
+def dial_without_reading(port):
+    client = socket.socket()
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    client.connect(("127.0.0.1", port.port))
+    return port.context().wrap_socket(client, server_hostname="127.0.0.1")
+
+
+def fill_the_kernel(transport):
+    """Leave output in the TCP transport, but too little to pause the TLS transport above it."""
+    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+    transport.write(DATA[: HIGH_BYTES * 3 // 4])
+    assert transport.get_write_buffer_size() == 0
+
+
+def test_the_last_input_of_a_client_that_has_left_is_still_read(tmp_path, run):
+    async def scene():
+        sender, received = Sender(), []
+        sender.data_received = received.append
+        async with listening(tmp_path) as port:
+            port.listener.make = lambda: SlicedTransport(sender)
+            with await asyncio.to_thread(dial_without_reading, port) as client:
+                await until(lambda: sender.transport)
+                client.sendall(b"release")
+                client.shutdown(socket.SHUT_WR)
+                for _ in range(20):
+                    sender.transport.write(b"news")
+                await until(lambda: "lost" in sender.events)
+        assert received == [b"release"]
 
     run(scene())
