@@ -178,6 +178,18 @@ def test_doctor_names_observers_and_omits_stale_findings() -> None:
     assert [name for name in ("o1", "o2", "o3") if name in line.found] == ["o1", "o2"]
 
 
+def test_doctor_names_no_observers_of_a_service() -> None:
+    """Every member reports the stored result of a probe, although only the leader has probed."""
+    reports = []
+    for member in (1, 2, 3):
+        finding = ClusterFinding(
+            "service_unavailable", "warning", "", "", domain="services", observer=f"o{member}"
+        )
+        reports.append(MemberReport(f"{member}", status=standing(member, 1), findings=[finding]))
+    (line,) = [one for one in run_checks(reports, [], NOW) if one.check == "service unavailable"]
+    assert not [name for name in ("o1", "o2", "o3") if name in line.found]
+
+
 def test_doctor_distinguishes_a_slow_disk_from_a_slow_quorum() -> None:
     """A member's fsync metrics show what causes a slow commit; without them the cause stays
     open."""

@@ -395,7 +395,9 @@ def _reported(found: Iterable[ClusterFinding]) -> Iterator[Finding]:
         if known := each.process:
             address = f" at {known.address}" if known.address else ""
             notes.append(f"process: {process(known.application, known.host, known.pid)}{address}")
-        if observers := sorted({repr(one.observer) for one in findings if one.observer}):
+        observers = sorted({repr(one.observer) for one in findings if one.observer})
+        # Members only read the stored status of instances; at most one of them has probed.
+        if observers and each.domain != "services":
             notes.append(f"observed by {', '.join(observers)}")
         text = f"{each.found} ({'; '.join(notes)})" if notes else each.found
         level = "fail" if each.level == BAD else "warn"

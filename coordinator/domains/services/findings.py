@@ -170,14 +170,16 @@ class ServiceScan(VanishingScan):
             for status in STATUSES
             if status in statuses
         )
+        advice = "Fix what makes the instances critical, or start new ones."
+        if newest.status_after_probe:
+            advice += " If they are healthy, check that the cluster's leader can reach them."
         return self.finding(
             UNAVAILABLE,
             service,
             since_ms,
             f"Service {_named(service)} has no healthy instances ({counts}). "
             f"Instance {_located(newest)} is critical{because(newest.status_reason)}",
-            "Fix what makes the instances critical, or start new ones. List them with their "
-            "reasons",
+            f"{advice} List them with their reasons",
             coordctl("service show", *service),
             process_of(self.node, newest.session),
         )

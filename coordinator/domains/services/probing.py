@@ -4,7 +4,8 @@ The leader does it because only it can propose the results, and because it is re
 seconds if it fails. Only changes of status reach the log, so no status changes without a leader.
 
 The reason for a failure includes the start of the response, up to `REASON_CHARACTERS`, unless the
-response is HTML or the probe has headers.
+response is HTML or the probe has headers. It ends with the name of the member that probed, because
+the fault may lie in that member's network. A new leader that also sees a failure writes nothing.
 """
 
 from __future__ import annotations
@@ -184,6 +185,8 @@ class Prober:
             reason, hangs = f"no answer within {timeout_s:g} s", True
         except Exception as error:  # No response may end the probing of an instance.
             reason = f"{type(error).__name__}: {error}"[:REASON_CHARACTERS]
+        if reason:
+            reason = f"{reason} (probed by member {self._node.name!r})"
         if self._failures.get(key) is not failures:  # Leadership has changed meanwhile.
             return
         target = _target(instance, options)

@@ -17,6 +17,7 @@ from coordinator_sdk.protocol.services import Instance, Probe, ProbeOptions, Ser
 from tests.domains.small_node import SmallLeader, turns
 
 NS, EVERY_MS = "default", 60_000
+PROBER = f" (probed by member {SmallLeader.name!r})"
 
 
 class Leader(SmallLeader):
@@ -86,7 +87,11 @@ async def test_only_consecutive_failures_make_an_instance_critical(leader: Leade
     for _ in range(8):
         await leader.wait(EVERY_MS)
         statuses.append(leader.status("a"))
-    assert statuses == [*[("passing", "")] * 6, ("critical", "still down"), ("passing", "")]
+    assert statuses == [
+        *[("passing", "")] * 6,
+        ("critical", f"still down{PROBER}"),
+        ("passing", ""),
+    ]
 
 
 async def test_a_probe_that_times_out_is_repeated_at_once(leader: Leader) -> None:
@@ -96,7 +101,24 @@ async def test_a_probe_that_times_out_is_repeated_at_once(leader: Leader) -> Non
     for ms in (EVERY_MS, 0, 0, 0):
         await leader.wait(ms)
     assert leader.asked["a"] == [0, *[EVERY_MS] * 3]
-    assert leader.status("a") == ("critical", "no answer within 30 s")
+    assert leader.status("a") == ("critical", f"no answer within 30 s{PROBER}")
+
+
+async def test_a_new_leader_that_also_sees_a_failure_writes_nothing(leader: Leader) -> None:
+    """The reason keeps naming the member that saw the failure first, until a probe passes."""
+    await leader.wait(0)
+    leader.register("a", *["down"] * 4, failures=1)
+    await leader.wait(0)
+    assert leader.proposed == 1
+    leader.name, leader.duty = "successor", Prober(leader, leader._ask)  # type: ignore[arg-type]
+    while leader.answers["a"]:
+        await leader.wait(EVERY_MS)
+    assert (leader.proposed, leader.status("a")) == (1, ("critical", f"down{PROBER}"))
+    await leader.wait(EVERY_MS)
+    assert leader.status("a") == ("passing", "")
+    leader.answers["a"] = ["down"]
+    await leader.wait(EVERY_MS)
+    assert "successor" in leader.status("a")[1]
 
 
 async def test_instances_that_hang_delay_no_healthy_one(leader: Leader) -> None:

@@ -102,7 +102,7 @@ async def test_only_changes_of_a_probe_result_are_reported(member: Running, clie
                 revision, before = member.node.keyspace.revision, asked[0]
                 await until(lambda before=before: asked[0] > before + 5)  # type: ignore[misc]
                 assert member.node.keyspace.revision == revision
-    reason = "503 Service Unavailable: no disk"
+    reason = f"503 Service Unavailable: no disk (probed by member {member.node.name!r})"
     shown = [(one.status, one.status_reason) for one in seen]
     assert shown == [("passing", ""), ("critical", reason), ("passing", "")]
 

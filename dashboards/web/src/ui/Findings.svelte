@@ -80,7 +80,8 @@
           <strong><Sentence text={headline} /></strong><Sentence text={text.slice(headline.length)} />
         </p>
         <span class="tools small">
-          {#if finding.observer && isFull}
+          <!-- Members only read the stored status of instances; at most one of them has probed. -->
+          {#if finding.observer && finding.domain !== "services" && isFull}
             <span class="dim">observed by <span data-fact="observer">{finding.observer}</span></span>
           {/if}
           {#if finding.since_ms && isFull}<span class="dim">since {clock(finding.since_ms)}</span>{/if}
