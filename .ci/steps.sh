@@ -4,7 +4,7 @@ export PYTHONUNBUFFERED=1
 # Here a missing browser, or a dashboard that can't be built, is a failure.
 export COORDINATOR_REQUIRE_BROWSER=1
 
-# Use the conformance data if it is beside the checkout. CONTRIBUTING.md describes it.
+# Use the conformance data if it is beside the checkout. See "Conformance data" in CONTRIBUTING.md.
 if [ -z "${CONFORMANCE_DIR:-}" ] && [ -d ../shared/conformance ]; then
     CONFORMANCE_DIR=$(cd ../shared/conformance && pwd)
     export CONFORMANCE_DIR
