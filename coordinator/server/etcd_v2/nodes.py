@@ -24,7 +24,7 @@ _UnixMs = Annotated[int, Meta(ge=0, le=10**14)]
 
 
 class Stored(Struct, omit_defaults=True, gc=False):
-    """The value of a node's key. Transactions compare the first two fields as a prefix.
+    """The value of a node's key. The order of the first two fields is fixed: see `key_prefix`.
 
     Attributes:
         node: The kind of node.
@@ -48,6 +48,15 @@ class Stored(Struct, omit_defaults=True, gc=False):
     written_ms: _UnixMs = 0
     expires_ms: _UnixMs = 0
     lease: _Number = 0
+
+
+def key_prefix(created: int | None = None) -> bytes:
+    """Return how the `Stored` value of every key begins, or of those with one ``createdIndex``.
+
+    A transaction can compare only whole values, so it tests these fields by comparing with this
+    prefix. The value of every directory sorts before it.
+    """
+    return b'{"node":"key",' + (b"" if created is None else b'"created":%d,' % created)
 
 
 class Shown(Struct, omit_defaults=True, rename="camel", gc=False):

@@ -13,7 +13,15 @@ from typing import TYPE_CHECKING, Final
 from msgspec.json import encode
 from msgspec.structs import replace
 
-from coordinator.server.etcd_v2.nodes import ROOT, Stored, TreeNode, end_of, key_of, note_key
+from coordinator.server.etcd_v2.nodes import (
+    ROOT,
+    Stored,
+    TreeNode,
+    end_of,
+    key_of,
+    key_prefix,
+    note_key,
+)
 from coordinator.server.etcd_v2.responses import Problem, V2Error
 from coordinator.server.etcd_v2.tree import descend, walk
 from coordinator.state.keyspace import USER
@@ -157,9 +165,7 @@ class Plan:
         form, old, key = self._form, self.old, self._key
         if old is None or old.is_dir or form.compares or form.refresh:
             return [self._unchanged(key)]
-        start = b'{"node":"key",'
-        if self.action == "update":
-            start += b'"created":%d,' % old.created
+        start = key_prefix(old.created if self.action == "update" else None)
         if not old.record.value.startswith(start):
             return [self._unchanged(key)]
         conditions = [Compare(_VALUE, _GREATER, key, 0, start)]  # A directory's value is less.
