@@ -116,7 +116,7 @@ def expired_backups(
         retention: How many to keep.
         now_ms: Unix time.
     """
-    spared = _around_losses(backups, now_ms)
+    spared = _around_resets(backups, now_ms)
     older = [backup for backup in backups[:-1] if backup not in spared]
     too_many = max(0, len(older) + 1 - retention.count) if retention.count else 0
     expired = [
@@ -127,22 +127,22 @@ def expired_backups(
     return expired[:REMOVED_PER_BACKUP_MAX]
 
 
-def _around_losses(backups: list[ScheduledBackup], now_ms: int) -> set[ScheduledBackup]:
-    """Return the backups on both sides of the latest and of the largest loss of data.
+def _around_resets(backups: list[ScheduledBackup], now_ms: int) -> set[ScheduledBackup]:
+    """Return the backups on both sides of the latest reset, and of the one that lost the most.
 
-    Where the revision falls, the cluster has started again without its data. The backup before that
-    point has the data, and the one after it marks the point. Sparing every such pair would fill the
-    disk of a cluster that is emptied regularly.
+    At a *reset*, the revision falls, because the cluster has started again without its data. The
+    backup before that point has the data, and the one after it marks the point. Sparing every such
+    pair would fill the disk of a cluster that is emptied regularly.
     """
-    losses = [
+    resets = [
         (before, after)
         for before, after in pairwise(backups)
         if after.revision < before.revision and before.saved_ms <= now_ms
     ]
-    if not losses:
+    if not resets:
         return set()
-    largest = max(losses, key=lambda pair: pair[0].revision)
-    return {*losses[-1], *largest}
+    largest = max(resets, key=lambda pair: pair[0].revision)
+    return {*resets[-1], *largest}
 
 
 def remove_abandoned(folder: Path, cluster_id: int, now: float) -> None:

@@ -111,3 +111,16 @@ def test_a_cluster_that_is_emptied_again_and_again_keeps_few_backups(tmp_path, r
     kept = [backup.revision for backup in list_backups(tmp_path, 7)]
     assert len(kept) <= 7
     assert {50, 9, 97, 98, 99} <= set(kept)
+
+
+def test_the_backup_with_the_most_data_outlasts_later_resets(tmp_path):
+    """What counts is the revision before a reset, not the one that the cluster reaches after it."""
+    revisions = [90, 1, 40, 30, 35, 2, *range(3, 120, 10)]
+    for seconds, revision in enumerate(revisions):
+        now_ms = NOON_MS + 1000 * seconds
+        (tmp_path / backup_name(7, now_ms, revision)).touch()
+        backups = own_backups(list_backups(tmp_path, 7), revision, now_ms)
+        for backup in expired_backups(backups, BackupRetention(count=3), now_ms):
+            backup.path.unlink()
+    kept = [backup.revision for backup in list_backups(tmp_path, 7)]
+    assert 90 in kept

@@ -283,6 +283,14 @@ def test_the_digest_may_be_trusted_when_loading() -> None:
     assert contents(trusted) == contents(stored.keyspace)
 
 
+def test_a_trusted_digest_is_not_computed_again() -> None:
+    stored = written()
+    rows, meta = [stored.rows[place] for place in sorted(stored.rows)], stored.keyspace.meta
+    live = max(row for row in rows if row[3] == b"b")
+    altered = [(*row[:7], b"xx") if row is live else row for row in rows]
+    assert feed(stored, altered, meta, verify=False).digest == meta.digest
+
+
 def test_loading_can_be_sliced() -> None:
     """A load can be driven in slices, portion by portion."""
     stored = Stored()
