@@ -20,6 +20,7 @@ from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegister
 from coordinator_sdk.web import ServedPort
 from tests.support.listeners import listening
 from tests.support.member import Running, running
+from tests.support.tcp_proxy import Proxy
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -145,16 +146,20 @@ async def test_a_registration_notices_its_removal(client: Client, other: Client)
 
 
 async def test_a_recovered_process_does_not_displace_its_successor(
-    client: Client, other: Client
+    member: Running, other: Client
 ) -> None:
     """A process that comes back after an outage leaves the instance to its successor."""
-    old = await register(client, 80)
-    new = await register(other, 81)
-    assert old.session is not None
-    old.session._renewal.lose("test")
-    assert old.state == "lost"
-    await old.gone.wait()
-    assert await found(client) == [(81, "passing")]
+    async with Proxy(member.url) as proxy, Client(proxy.url) as client:
+        old = await register(client, 80)
+        assert old.session is not None
+        proxy.freeze()  # Otherwise it could register again before its successor does.
+        old.session._renewal.lose("test")
+        assert old.state == "lost"
+        new = await register(other, 81)
+        proxy.thaw()
+        await old.gone.wait()
+        assert old.state == "replaced"
+        assert await found(client) == [(81, "passing")]
     await new.deregister()
 
 
