@@ -69,12 +69,6 @@ def test_sdk_calls_flags_and_errors_stay_compatible() -> None:
     assert [one.stderr for one in runs if one.returncode] == []
     before, after = (json.loads(reworded(one.stdout)) for one in runs)
     before["settings"][0].update(CHANGED_DEFAULTS)
-    # Up to 0.12.0, this flag was ignored with a warning. It now takes effect.
-    enable_v2 = before["coordinator-etcd"][0]["enable-v2"]
-    enable_v2["warnings"].remove("--enable-v2 is ignored: there is no v2 API")
-    enable_v2["flags"]["enable-v2"] = after["coordinator-etcd"][0]["enable-v2"]["flags"][
-        "enable-v2"
-    ]
     assert len(before) > 1000
     assert before.keys() - after.keys() == set()
     changed = [
