@@ -26,7 +26,7 @@ from coordinator_sdk.topics._message_stream import BUFFER_BYTES_MAX
 from tests.support import processes
 from tests.support.waiting import block_until, poll, until
 
-pytestmark = [pytest.mark.process, pytest.mark.medium, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
 
 async def arrivals(reader: TopicReader, patterns: int) -> None:
@@ -56,6 +56,7 @@ async def test_patterns_change_while_a_task_reads(client: Client) -> None:
         await reader.add("b")
 
 
+@pytest.mark.medium
 def test_patterns_change_while_a_thread_reads(sync_client: sync.Client) -> None:
     read = []
     with ThreadPoolExecutor() as pool, sync_client.topics.reader() as reader:
@@ -70,6 +71,7 @@ def test_patterns_change_while_a_thread_reads(sync_client: sync.Client) -> None:
     assert read == ["a", "b"]
 
 
+@pytest.mark.medium
 async def test_overlapping_and_repeated_patterns(client: Client) -> None:
     async with client.topics.reader() as reader:
         await asyncio.gather(reader.add("a.b"), reader.add("a.b"), reader.add("a.*"))
@@ -82,6 +84,7 @@ async def test_overlapping_and_repeated_patterns(client: Client) -> None:
         assert reader.patterns == ["a.*"]
 
 
+@pytest.mark.medium
 async def test_an_addition_is_cancelled_or_overtaken(client: Client) -> None:
     async with client.topics.reader() as reader:
         additions = [asyncio.create_task(reader.add(pattern)) for pattern in "aabc"]
@@ -93,6 +96,7 @@ async def test_an_addition_is_cancelled_or_overtaken(client: Client) -> None:
         assert reader.patterns == list(reader.checkpoints) == ["a"]
 
 
+@pytest.mark.medium
 async def test_a_gap_or_a_refusal_ends_only_its_pattern(client: Client) -> None:
     async with client.topics.reader() as reader:
         await reader.add("healthy")
@@ -113,6 +117,7 @@ async def test_a_gap_or_a_refusal_ends_only_its_pattern(client: Client) -> None:
         await until(lambda: reader.gaps)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("patterns", ["", "ab"])
 async def test_closing_the_client_ends_a_read(client: Client, patterns: str) -> None:
     reader = client.topics.reader()
@@ -125,11 +130,13 @@ async def test_closing_the_client_ends_a_read(client: Client, patterns: str) -> 
         await reading
 
 
+@pytest.mark.medium
 async def test_a_dropped_reader_frees_its_streams(client: Client) -> None:
     await client.topics.reader().add("a")
     await poll(lambda: no_subscribers(client))
 
 
+@pytest.mark.medium
 async def test_a_busy_pattern_does_not_starve_a_quiet_one(client: Client) -> None:
     async with client.topics.reader() as reader:
         await reader.add("busy")
@@ -140,6 +147,7 @@ async def test_a_busy_pattern_does_not_starve_a_quiet_one(client: Client) -> Non
         assert {(await anext(reader)).topic for _ in range(2)} == {"busy", "quiet"}
 
 
+@pytest.mark.medium
 async def test_a_full_buffer_loses_nothing_and_starves_nobody(client: Client) -> None:
     async with client.topics.reader() as reader:
         for pattern in ("large", "quiet", "removed"):
