@@ -81,6 +81,7 @@ class Load:
         holders: How many take locks.
         ttl: How long their sessions live.
         pace: Seconds that each of them waits after a change.
+        **options: Further arguments of each client, such as its credential.
     """
 
     def __init__(
@@ -91,7 +92,9 @@ class Load:
         holders: int = HOLDERS,
         ttl: float = TTL,
         pace: float = 0.0,
+        **options: Any,
     ) -> None:
+        self._options = {"retry": RETRY, "connect_timeout": 60, **options}
         self._ttl, self._pace = ttl, pace
         self.urls = url.split(",")
         self.notes = Notes()
@@ -107,7 +110,7 @@ class Load:
         """Make a client that never gives up and begins at one of the members."""
         first %= len(self.urls)
         urls = self.urls[first:] + self.urls[:first]
-        return Client(*urls, retry=RETRY, connect_timeout=60)
+        return Client(*urls, **self._options)
 
     async def __aenter__(self) -> Load:
         enter = self._stack.enter_async_context
@@ -174,7 +177,7 @@ class Load:
         self._is_ending = True
         async with asyncio.timeout(CATCH_UP_SECONDS):
             await asyncio.gather(*self._tasks)
-        asking = Client(url, retry=RETRY, connect_timeout=60) if url else self.client()
+        asking = Client(url, **self._options) if url else self.client()
         async with asyncio.timeout(2 * CATCH_UP_SECONDS), asking as client:
             last = (await client.kv.put(PREFIX + b"end", b"")).revision
             await self._until_caught_up(last)

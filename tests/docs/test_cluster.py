@@ -1,6 +1,9 @@
 """Members that are started as the page prints it become a cluster by themselves."""
 
+import asyncio
+import os
 import shutil
+import signal
 import time
 from pathlib import Path
 
@@ -9,6 +12,7 @@ import pytest
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running
 from tests.docs.blocks import blocks, started
+from tests.support.application_role import PASSWORD, add_application
 
 READY_SECONDS = 90
 
@@ -42,12 +46,25 @@ def test_members_form_a_cluster_by_their_addresses(repository: Path, tmp_path: P
 
 @pytest.mark.slow
 def test_an_added_member_takes_part(repository: Path, tmp_path: Path) -> None:
-    """A member that is added to them and started as printed takes part."""
+    """A member that is added as printed serves a running application once the others are gone."""
     shell = blocks(repository / "docs/howto/cluster.md")
-    ready = "until .venv/bin/coordctl --endpoints http://127.0.0.1:12379 get x; do sleep 0.2; done"
+    pause = f"until [ -e connected ]; do sleep 0.2; done; export COORDCTL_USER='root:{PASSWORD}'"
     ports = (12379, 22379, 32379, 24379)
-    with started("\n".join((shell["static.sh"], ready, shell["join.sh"])), tmp_path, ports):
-        wait_for(ports, {"a", "b", "c", "d"})
+    first, added = "http://127.0.0.1:12379", "http://127.0.0.1:24379"
+    with started("\n".join((shell["static.sh"], pause, shell["join.sh"])), tmp_path, ports):
+        wait_for(ports[:3], {"a", "b", "c"})
+        options = {"connect_timeout": READY_SECONDS, **asyncio.run(add_application(first))}
+        with Client(first, **options) as application:
+            (tmp_path / "connected").touch()
+            application.kv.put("shop/stock", "12")
+            with Client(added, **options) as newcomer:
+                assert newcomer.kv.get("shop/stock") is not None
+                assert {each.name for each in newcomer.cluster.members()} == {"a", "b", "c", "d"}
+            for _ in range(2):  # The second answer follows the new list of members.
+                application.kv.get("shop/stock")
+            for name in "abc":
+                os.kill(int((tmp_path / f".data/{name}.pid").read_text()), signal.SIGKILL)
+            assert application.kv.get("shop/stock", serializable=True) is not None
 
 
 @pytest.mark.slow

@@ -9,8 +9,15 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client
-from coordinator_sdk.protocol.cluster import MemberInfo
-from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
+from coordinator_sdk.testing import ClusterProcess
+from tests.support.application_role import (
+    ROOT,
+    add_application,
+    grow,
+    id_of,
+    remove_newest_as_leader,
+)
+from tests.support.processes import running
 
 pytestmark = [
     pytest.mark.production,
@@ -19,10 +26,7 @@ pytestmark = [
     pytest.mark.timeout(300),
 ]
 
-
-async def ready(member: CoordinatorProcess) -> None:
-    """Wait until a member serves."""
-    await asyncio.to_thread(member.wait_until_ready, 60.0)
+KEY = "shop/load"
 
 
 class Load:
@@ -43,7 +47,7 @@ class Load:
         for number in itertools.count(1):
             if self._stops:
                 return
-            result = await self.client.kv.put("load", str(number), prev_kv=True)
+            result = await self.client.kv.put(KEY, str(number), prev_kv=True)
             # A write that was applied twice would find itself.
             assert number == 1 or result.prev_kv is not None
             if result.prev_kv is not None:
@@ -63,70 +67,35 @@ class Load:
         self._stops = True
 
 
-async def grow(cluster: ClusterProcess, client: Client) -> None:
-    """Add a member as a learner, start it, and wait until it is a voter."""
-    member = cluster.joiner()
-    assert member.peer_url is not None
-    added = await client.cluster.add_member([member.peer_url], promote_when_ready=True)
-    member.spawn()
-    await ready(member)
-    while True:
-        [info] = [
-            one for one in await client.cluster.members() if one.member == added.member.member
-        ]
-        if not info.is_learner:
-            assert info.name == member.name
-            return
-
-
-async def id_of(client: Client, member: CoordinatorProcess) -> int:
-    """Find the id of a member by its name."""
-    [found] = [one for one in await client.cluster.members() if one.name == member.name]
-    return found.member
-
-
-async def shrink(cluster: ClusterProcess, client: Client, member: CoordinatorProcess) -> None:
-    """Remove a member; it ends by itself."""
-    await client.cluster.remove_member(await id_of(client, member))
-    assert member._process is not None
-    await asyncio.to_thread(member._process.wait, 60.0)
-    cluster.remove(member)
-
-
-def names(members: list[MemberInfo]) -> set[str]:
-    """Return the names of the members."""
-    return {one.name for one in members}
-
-
+@pytest.mark.own_authentication
 async def test_a_cluster_grows_and_shrinks_under_load(tmp_path: Path) -> None:
-    """From one member to three to five and back to three, with the first member and the leader
-    removed: a client that was given one endpoint keeps writing, and no call fails."""
-    cluster = ClusterProcess(tmp_path, 1)
-    first = cluster.members[0]
-    try:
-        await asyncio.to_thread(cluster.start)
-        async with Client(first.url) as client, Client(cluster.url) as admin:
+    """From one member to five and back to three, by removing the leader and the crashed first
+    member: an application that was given only that member keeps writing, and no call fails."""
+    async with running(tmp_path, 1) as cluster:
+        [first] = cluster.members
+        application = await add_application(first.url)
+        async with Client(first.url, **application) as client, Client(first.url, auth=ROOT) as root:
             load = Load(client)
-            task = asyncio.create_task(load.run())
-            for _ in range(4):
-                await grow(cluster, admin)
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(load.run())
+                for size in range(2, 6):
+                    await grow(cluster, root, size)
+                    await load.goes_on()
+                assert len(await root.cluster.members()) == 5
+                await remove_newest_as_leader(cluster, root)
                 await load.goes_on()
-            assert len(await admin.cluster.members()) == 5
-            await shrink(cluster, admin, first)
-            await load.goes_on()
-            leader = await asyncio.to_thread(cluster.leader)
-            await shrink(cluster, admin, leader)
-            await load.goes_on()
-            load.stop()
-            await task
-            left = await admin.cluster.members()
-            assert names(left) == {member.name for member in cluster.members}
+                first_id = await id_of(root, first)
+                cluster.remove(first)
+                await load.goes_on()
+                await root.cluster.remove_member(first_id)
+                await load.goes_on()
+                load.stop()
+            left = await root.cluster.members()
+            assert {each.name for each in left} == {member.name for member in cluster.members}
             assert len(left) == 3
-            kept = await client.kv.get("load")
+            kept = await client.kv.get(KEY)
             assert kept is not None
             assert kept.value == str(load.written).encode()
-    finally:
-        await asyncio.to_thread(cluster.kill)
 
 
 async def test_leadership_moves_on_request(tmp_path: Path) -> None:
