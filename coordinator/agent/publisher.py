@@ -125,8 +125,11 @@ class Publisher:
     async def renew(self) -> None:
         """Renew the session, so that the next agent has a whole TTL in which to start."""
         if self._session is not None and self._cluster.is_live:
-            with contextlib.suppress(CoordinatorError):
+            try:
                 await self._cluster.call(LeaseKeepAlive([self._session.id]), SETTLE_SECONDS)
+            except CoordinatorError as error:
+                if not is_outage(error):
+                    logger.warning("the session was not renewed for the next agent: %s", error)
 
     async def leave(self) -> None:
         """Deregister the host's instances; the registry keeps them for the next start."""

@@ -188,7 +188,7 @@ class Leases(ClientPart):
         self._link.renewals.remove(lease)
 
     async def _leave(self, lease: int) -> None:
-        await self._link.call_uncancellable(LeaseRevoke(lease), LEAVE_SECONDS)
+        await self._link.call_unasked(LeaseRevoke(lease), LEAVE_SECONDS)
 
     # Names of earlier releases. They have no docstrings, which keeps them out of the manual.
     drop = _drop

@@ -654,7 +654,8 @@ class Semaphore(_Acquirable):
 
     async def _read_limit(self) -> int:
         """Return the limit in force; 0 if the semaphore is neither resized nor in use."""
-        return (await self._link.call(SemaphoreGet(self._namespace, self.name))).limit
+        request = SemaphoreGet(self._namespace, self.name, limit_only=True)
+        return (await self._link.call_unasked(request)).limit
 
     async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
         self._creation_site, self._cluster_limit = None, 0

@@ -500,7 +500,7 @@ class Sessions:
         """Close a session once nothing is attached to it: others may have its id from a guard."""
         while session.alive and not (self._link.closing or self._link.closed):
             try:
-                info = await self.get(session.id)
+                info = await self._link.call_unasked(SessionGet(session.id))
             except CoordinatorError:
                 info = None
             if info is not None and info.has_keys is not False:  # Older members don't say.
@@ -534,7 +534,7 @@ class Sessions:
         ]
         if self._link.connected:
             closing += [
-                self._link.call_uncancellable(SessionClose(lost), LEAVE_SECONDS)
+                self._link.call_unasked(SessionClose(lost), LEAVE_SECONDS)
                 for lost in list(self._link.renewals.migrating_ttls)
             ]
         for request in closing:  # Before waiting, because the wait may be cancelled.

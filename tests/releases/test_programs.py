@@ -29,6 +29,7 @@ NEW_READS = {
     "//v1/cluster/recent-locks: new",
     "//v1/services/get/parameters/contains: new",
     "//prestop: new",
+    "//v1/semaphores/{name}/get/parameters/limit_only: new",
 }
 """Additions within format 9. They never reach the log, so they do not hinder a rollback."""
 NEW_FEATURES = {"/0/1/3/7/lost_messages: new"}

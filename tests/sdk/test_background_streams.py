@@ -79,12 +79,12 @@ async def test_a_registration_notices_its_removal(rotation: Rotation) -> None:
 async def test_a_refused_check_of_a_removal_is_repeated(
     rotation: Rotation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def refuse_once(session: int) -> None:
+    async def refuse_once(request: object) -> None:
         monkeypatch.undo()
         raise Exhausted("too many requests")
 
     async with rotation.client.services.register("api", ttl=TTL) as registration:
-        monkeypatch.setattr(rotation.client.sessions, "get", refuse_once)
+        monkeypatch.setattr(rotation.client._link, "call_unasked", refuse_once)
         await rotation.root.services.deregister("api", registration.instance)
         await registration.gone.wait()
         assert registration.state == "removed"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
 
 LEADER_SECONDS: Final = 1.0
 """How long the lookup of the leader may delay a caller's health check."""
+logger = logging.getLogger("coordinator.agent")
 
 
 class CatalogRoutes:
@@ -196,7 +198,9 @@ class CatalogRoutes:
             async with asyncio.timeout(LEADER_SECONDS):
                 leader = (await cluster.status()).leader
                 members = await cluster.members()
-        except PermissionDenied:
+        except PermissionDenied as error:
+            if self._may_read_cluster:  # Several lookups may be in flight.
+                logger.info("status/leader names the connected member instead: %s", error)
             # Otherwise, the cluster would record a denial for every health check.
             self._may_read_cluster = False
             return None

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.http.waiting_grants import waiting_for_grant
+from coordinator.api.reading import View
 from coordinator.api.registry import Change
 from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
@@ -17,6 +19,7 @@ from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,
     SemaphoreGet,
+    SemaphoreInfo,
     SemaphoreList,
     SemaphoreRelease,
     SemaphoreRemove,
@@ -24,6 +27,11 @@ from coordinator_sdk.protocol.semaphores import (
     SemaphoreTicket,
     check_permits,
 )
+
+
+def _get(view: View, request: SemaphoreGet) -> SemaphoreInfo:
+    info: SemaphoreInfo = VIEW.show(view, request.namespace, request.name)
+    return SemaphoreInfo(info.namespace, info.name, info.limit) if request.limit_only else info
 
 
 def _check_acquire(request: SemaphoreAcquire) -> None:
@@ -68,7 +76,9 @@ API = DomainApi(
         ),
         SemaphoreTicket: SEMAPHORES.ticket(),
         SemaphoreList: SEMAPHORES.list_held("List the semaphores in use"),
-        SemaphoreGet: SEMAPHORES.get("Read a semaphore: permits, holders and queue"),
+        SemaphoreGet: replace(
+            SEMAPHORES.get("Read a semaphore: permits, holders and queue"), answer=_get
+        ),
     },
     tallies=(partial(GrantTally, "semaphores"),),
     searchable_kinds=("limit", "holder"),

@@ -13,7 +13,14 @@ from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.permits import resized_bytes
 from coordinator.state.grants.visibility import hiding_others
-from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
+from coordinator.state.permissions.rules import (
+    Requester,
+    Rule,
+    allowed,
+    listing,
+    or_own_grant,
+    or_own_ticket,
+)
 from coordinator.state.quotas.kinds import Accounting, objects
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
@@ -27,6 +34,12 @@ from coordinator_sdk.protocol.semaphores import (
 )
 
 _OWN = allowed("lock:acquire", owners=SEMAPHORES.sessions)
+
+
+def _may_get(requester: Requester, request: SemaphoreGet) -> bool:
+    """Whoever may acquire permits may read how many there are."""
+    may, semaphore = requester.rights.may, (request.namespace, request.name)
+    return may("lock:read", *semaphore) or (request.limit_only and may("lock:acquire", *semaphore))
 
 
 def apply_cancel(txn: DomainTxn, command: SemaphoreCancel) -> Struct:
@@ -56,7 +69,9 @@ DOMAIN = Domain(
     },
     queries={
         SemaphoreTicket: allowed("lock:acquire", "lock:read"),
-        SemaphoreGet: hiding_others(allowed("lock:read")),
+        SemaphoreGet: hiding_others(
+            Rule("`lock:read`; or `lock:acquire` with `limit_only`", _may_get)
+        ),
         SemaphoreList: hiding_others(listing("lock:read", "semaphores"), "semaphores"),
     },
     on_lease_end=SEMAPHORES.on_lease_end,

@@ -189,7 +189,10 @@ class UncancellableSink:
 
 
 class Sink:
-    """A sink that discards the answer; subclasses override what they need."""
+    """The sink of a request that the client sends by itself; subclasses override what they need.
+
+    It discards the answer, but the conversation logs a missing permission.
+    """
 
     def done(self) -> bool:
         return False
@@ -228,6 +231,25 @@ class RenewalSink(Sink):
         self.is_pending = False
         refusal = exception.message if isinstance(exception, PermissionDenied) else ""
         self._renewals.failed(self._leases, self._now(), refusal)
+
+
+class RefusalLog:
+    """Logs a missing permission for a client's own requests, once for each operation."""
+
+    def __init__(self) -> None:
+        self._logged: set[type[Struct]] = set()
+
+    def note(self, operation: type[Struct], error: BaseException | None) -> None:
+        """Log the error of a request, if it is the operation's first missing permission."""
+        if isinstance(error, PermissionDenied) and operation not in self._logged:
+            self._logged.add(operation)
+            name = operation.__struct_config__.tag
+            _log.warning("the client's background request %s was refused: %s", name, error)
+
+    def note_answer(self, operation: type[Struct], answer: asyncio.Future[Any]) -> None:
+        """Like `note`, as the callback of a future."""
+        if not answer.cancelled():
+            self.note(operation, answer.exception())
 
 
 def note_failure(future: asyncio.Future[Any]) -> None:

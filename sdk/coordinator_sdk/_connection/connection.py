@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..errors import ClientClosed, ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
@@ -208,6 +209,12 @@ class ClusterConnection(LoopBound):
         self.submit(PendingCall(body, answer, body.is_change, sink, None, limit))
         self.measure(body, future)
         return future
+
+    def call_unasked(self, body: BaseRequest[T], limit: float | None = None) -> asyncio.Future[T]:
+        """Like `call_uncancellable`, but log a refusal, because the program may never see it."""
+        answer = self.call_uncancellable(body, limit)
+        answer.add_done_callback(partial(self.conversation.refusals.note_answer, type(body)))
+        return answer
 
     def measure(self, body: BaseRequest[Any], answer: asyncio.Future[Any]) -> None:
         """Record an awaited operation, if the client has telemetry."""

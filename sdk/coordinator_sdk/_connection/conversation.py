@@ -47,6 +47,8 @@ from .calls import (
     AnswerSink,
     PendingCall,
     PendingReauth,
+    RefusalLog,
+    Sink,
     decode_nothing,
 )
 from .failures import FORGOTTEN, refusal_error, timeout_error, unknown_if_in_doubt
@@ -105,6 +107,7 @@ class Conversation:
         queue: Calls to be sent; `submit` appends.
         is_batch_limited: Whether batches are kept small, because a recent one did not fit a frame.
         reauth: Calls that wait for the client to authenticate again.
+        refusals: Logs the refusals of requests that the program has not asked for.
     """
 
     # Without slots, CPython is slow to access an object that has 30 or more attributes.
@@ -115,7 +118,7 @@ class Conversation:
         "_unhindered_since", "_window", "announced_endpoints",
         "client", "cluster", "give_up", "greeted", "header", "is_batch_limited", "is_forgotten",
         "is_registered", "last_error", "no_leader", "observed_revision", "queue", "reauth",
-        "revision", "window_max",
+        "refusals", "revision", "window_max",
     )  # fmt: skip
 
     greeted: bool
@@ -136,6 +139,7 @@ class Conversation:
         self.queue: deque[PendingCall] = deque()
         self.is_batch_limited: bool = False
         self.reauth: PendingReauth = PendingReauth()
+        self.refusals: RefusalLog = RefusalLog()
         self.last_error: Exception | None = None
         self.window_max = self._in_flight_max = WINDOW_CHANGES_MAX
         self._policy = policy
@@ -365,6 +369,8 @@ class Conversation:
             self._delayed.append((now + pause, call))
             return
         del self._calls[item.id]
+        if isinstance(call.sink, Sink) and not self.reauth.is_wanted(error):
+            self.refusals.note(type(call.body), error)
         error = refusal_error(call, error, is_recognized=is_conclusive)
         if call.stream is not None:
             self._streams.pop(item.id, None)

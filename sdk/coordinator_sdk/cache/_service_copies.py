@@ -60,7 +60,7 @@ class _SharedCopy:
             namespace = cache._scope.namespace
             picker = ExpiryPicker(
                 service,
-                lambda ids: cache._link.call(ServiceHistory(namespace, service, ids)),
+                lambda ids: cache._link.call_unasked(ServiceHistory(namespace, service, ids)),
                 keep_seconds,
                 zone=zone,
                 tags=tags,

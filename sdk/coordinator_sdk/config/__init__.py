@@ -21,6 +21,7 @@ from ..errors import (
     PermissionDenied,
     RequestTooLarge,
 )
+from ..protocol.audit import Blame
 from ..sessions import Opening
 from ._archive import ARCHIVED_MAX, Archive
 from ._document import (
@@ -450,7 +451,8 @@ class Configuration(ClientPart):
         both_keys = (blame(key, limit=limit) for key in (keys.document, keys.change))
         try:
             lines = [line for result in await asyncio.gather(*both_keys) for line in result.lines]
-        except PermissionDenied:
+        except PermissionDenied as error:
+            self._link.conversation.refusals.note(Blame, error)
             return []
         return sorted(lines, key=lambda line: line.revision, reverse=True)
 

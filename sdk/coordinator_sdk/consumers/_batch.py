@@ -189,7 +189,7 @@ class ReceivedBatch:
         body.begun = [number for number in body.begun if number in self.messages]
         try:
             limit = NO_TIMEOUT if self.is_lost else self.ack_within
-            call = self.consumer._link.call_uncancellable(body, limit)
+            call = self.consumer._link.call_unasked(body, limit)
         except ClientClosed as error:  # The client was closed in this turn of the loop.
             call = self.loop.create_future()
             call.set_exception(error)

@@ -421,7 +421,7 @@ class Consumer(WarnsIfUnused):
 
     async def _read_order(self) -> None:
         with contextlib.suppress(CoordinatorError):
-            group = await self._link.call(ConsumerGroupGet(self._namespace, self.group))
+            group = await self._link.call_unasked(ConsumerGroupGet(self._namespace, self.group))
             self._ordered_by = group.ordered_by
         self._has_asked_for_order = True
 

@@ -14,6 +14,7 @@ from .._base.arguments import (
     to_str_dict,
 )
 from ..errors import InvalidRequest, PermissionDenied, UpgradeNeeded
+from ..protocol.cluster import STALL_DETECTION
 from ..protocol.consumers import TAKE_MAX, ConsumerGroupGet, ConsumerGroupSet
 from ..protocol.topics import EARLIEST, LATEST, TIME
 from ..sessions import DEFAULT_TTL
@@ -134,10 +135,11 @@ async def set_group(link: ClusterConnection, settings: ConsumerGroupSet) -> Cons
         UpgradeNeeded: The settings include a backoff, which the cluster does not have yet.
     """
     result = await link.call(settings)
-    if settings.backoff_ms or settings.backoff_max_ms:
-        # A server of an earlier release ignores these fields instead of refusing them.
+    # A member before 0.6.0 ignores these fields instead of refusing them. Stall detection is newer.
+    may_ignore = link.hello is None or STALL_DETECTION not in link.hello.features
+    if may_ignore and (settings.backoff_ms or settings.backoff_max_ms):
         try:
-            group = await link.call(ConsumerGroupGet(settings.namespace, settings.name))
+            group = await link.call_unasked(ConsumerGroupGet(settings.namespace, settings.name))
         except PermissionDenied:
             return result
         if not (group.backoff_ms or group.backoff_max_ms):

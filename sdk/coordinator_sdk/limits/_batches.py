@@ -321,7 +321,7 @@ class BatchPool:
             charge = LimitCharge(
                 self._limits._namespace, self._name, pace.rate, pace.per_ms, pace.burst, units
             )
-            answer = self._link.call_uncancellable(charge, NO_TIMEOUT)
+            answer = self._link.call_unasked(charge, NO_TIMEOUT)
             answer.add_done_callback(partial(self._on_charged, units))
 
     def _on_charged(self, units: int, answer: asyncio.Future[LimitResult]) -> None:

@@ -94,7 +94,13 @@ class SemaphoreTicket(ReadTicket, RepeatableRequest[TicketState], tag="semaphore
 
 
 class SemaphoreGet(ReadGrant, RepeatableRequest["SemaphoreInfo"], tag="semaphores.get"):
-    """Read a semaphore: its limit, holders and queue."""
+    """Read a semaphore: its limit, holders and queue.
+
+    With ``limit_only``, the answer has nothing but the limit, and ``lock:acquire`` is enough.
+    Members before 0.14.0 ignore that field.
+    """
+
+    limit_only: bool = False
 
 
 class SemaphoreList(ListGrants, RepeatableRequest["SemaphoreListResult"], tag="semaphores.list"):

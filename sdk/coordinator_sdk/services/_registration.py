@@ -55,6 +55,7 @@ from ..protocol.services import (
     StatusReport,
     StatusSources,
 )
+from ..protocol.sessions import SessionGet
 from ._before_6 import SingleStatus
 from ._incarnation import listening_sockets
 from ._removal import remove, remove_in_background, superseding_removal
@@ -625,7 +626,8 @@ class Registration(WarnsIfUnused):
         )
         try:
             listed = await fetch_all_pages(self._link, request, "instances")
-        except (Compacted, PermissionDenied):
+        except (Compacted, PermissionDenied) as error:
+            self._link.conversation.refusals.note(ServiceDiscover, error)
             return True  # That is far more likely than a successor since the failover.
         return any(one.instance == body.instance and one.session == holder for one in listed)
 
@@ -706,7 +708,7 @@ class Registration(WarnsIfUnused):
     async def _check_removal(self, session: Session) -> None:
         """Find out whether the instance ended with its session, or was removed."""
         try:
-            await self._sessions.get(session.id)
+            await session._link.call_unasked(SessionGet(session.id))
         except SessionNotFound as error:
             session._end(str(error))
         except CoordinatorError:

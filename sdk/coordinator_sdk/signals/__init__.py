@@ -23,7 +23,6 @@ from .._base.arguments import (
 from .._base.cancellations import count_cancellations
 from .._base.unused_warnings import warn_if_unused
 from .._base.work import check_handler, check_workers, error_text
-from .._connection.calls import note_failure
 from .._connection.client_stream import CREDIT_ITEMS, ClientStream
 from .._connection.clock import now
 from .._limited_work import run_limited
@@ -382,7 +381,8 @@ class Questions(Reader[Question]):
             TopicDrain(self._namespace, self._pattern, stream.id), GRACE_SECONDS
         )
         slot = self._worker.begin(answer.cancel, is_here=False)
-        answer.add_done_callback(note_failure)  # Members before 0.6.0 lack the operation.
+        # Other errors are expected, because members before 0.6.0 lack the operation.
+        answer.add_done_callback(partial(link.conversation.refusals.note_answer, TopicDrain))
         answer.add_done_callback(lambda _: slot.end())
 
     async def handle(

@@ -69,7 +69,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
     def bind(self, link: ClusterConnection) -> None:
         """Let it ask a connection about the member, the cluster and its topics."""
         self.member_features = lambda: () if link.hello is None else link.hello.features
-        self.list_topics = link.call
+        self.list_topics = link.call_unasked
         self.cluster_id = lambda: link.conversation.cluster
 
     def request(self) -> topics.TopicSubscribe:

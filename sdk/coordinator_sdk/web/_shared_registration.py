@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from .._base.arguments import to_milliseconds
 from .._connection.calls import log_crash
 from .._connection.process import process_facts
-from ..errors import InvalidRequest, NotHeld
+from ..errors import InvalidRequest, NotHeld, PermissionDenied
 from ..protocol.services import _OFFERED, _PARKED, DRAINING, MAINTENANCE, ServiceResult
 from ..protocol.sessions import SessionClose, SessionOpen
 from ..services._before_6 import process_status
@@ -90,7 +90,7 @@ class SharedRegistration(Registration):
             if self._state != REGISTERED:
                 return
             ttl_ms = to_milliseconds(self._ttl, "ttl")
-            opened = await self._link.call(SessionOpen(ttl_ms, 0, *process_facts(), {}))
+            opened = await self._link.call_unasked(SessionOpen(ttl_ms, 0, *process_facts(), {}))
             if self._reregister_task is not None:
                 self._reregister_task.cancel()
             # From here on, only this request is sent, so no other session gets that reason.
@@ -99,7 +99,9 @@ class SharedRegistration(Registration):
             try:
                 await self._send_register()
             except NotHeld:  # Another process has taken over meanwhile.
-                await self._link.call(SessionClose(opened.session))
+                await self._link.call_unasked(SessionClose(opened.session))
+            except PermissionDenied as error:
+                self._warn_if_denied("cannot stay listed for the next worker", error)
 
     async def set_status(self, status: str, reason: str = "") -> ServiceResult:
         """Set the status, unless the process is leaving."""

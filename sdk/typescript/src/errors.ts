@@ -1,5 +1,7 @@
 /** The error that every operation of the client rejects with. */
 
+import { warnOnce } from "./platform.ts";
+
 const NOT_APPLIED_CODES = [
   "acquire_timeout",
   "already_exists",
@@ -92,6 +94,11 @@ export function isTemporary(error: unknown): boolean {
 /** Build the error for an argument that breaks a rule. */
 export function invalid(field: string, rule: string): CoordinatorError {
   return new CoordinatorError("invalid_request", `${field}: ${rule}`, { field });
+}
+
+/** Report the first missing permission of an operation that the client sends by itself, which no caller would see. */
+export function warnIfDenied(op: string, error: unknown): void {
+  if (hasCode(error, "permission_denied")) warnOnce(`the client's background request ${op} was refused`, `: ${error.message}`);
 }
 
 /** Discard a value or an error. */

@@ -3,7 +3,7 @@
 import type { CallOptions, StreamHandle, StreamHandlers } from "./connection/connection.ts";
 import type { Params } from "./connection/messages.ts";
 import type { Context } from "./context.ts";
-import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isTemporary, warnIfDenied } from "./errors.ts";
 import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
 import { randomId, warn } from "./platform.ts";
@@ -299,6 +299,7 @@ export class Ticket {
 
   #onStreamEnd(error: CoordinatorError): void {
     if (this.#state === "ended") return;
+    if (this.#state === "held") warnIfDenied(`${this.#kind}.ticket`, error);
     if (error.code === "not_found") this.#onGone("the ticket no longer exists in the cluster");
     else if (this.#state === "waiting" && !error.retryable && (this.#failures || error.code !== "unauthenticated")) {
       this.#outcome.reject(error);
@@ -357,7 +358,7 @@ export class Ticket {
     if (isUnanswered) await this.#answered; // A cancellation must not overtake the request.
     if (!this.#mayExist) return;
     const params = { ...this.#place, ticket: this.#ticket };
-    await this.#persist(() => this.#session.connection.call(`${this.#kind}.cancel`, params)).catch(ignore);
+    await this.#persist(() => this.#session.connection._callUnasked(`${this.#kind}.cancel`, params)).catch(ignore);
   }
 
   async #release(): Promise<void> {
@@ -375,7 +376,7 @@ export class Ticket {
   }
 
   #sendRelease(): Promise<void> {
-    return this.#persist(() => this.#session.connection.call(KINDS[this.#kind].release, this.proof));
+    return this.#persist(() => this.#session.connection._callUnasked(KINDS[this.#kind].release, this.proof));
   }
 
   /** Repeat a request that frees the ticket until it is answered, or the end of the session does the same. */

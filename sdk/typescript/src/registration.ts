@@ -2,7 +2,7 @@
 
 import { toJson } from "./bytes.ts";
 import type { Context } from "./context.ts";
-import { CoordinatorError, hasCode, ignore, invalid, isTemporary } from "./errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isTemporary, warnIfDenied } from "./errors.ts";
 import type { Instance } from "./generated/protocol.ts";
 import { checkOptions, toRecord } from "./options.ts";
 import { randomId, warn } from "./platform.ts";
@@ -219,7 +219,8 @@ export class KeptRegistration implements Registration {
     if (!jump) return false;
     const { instance, ...service } = this.#key;
     try {
-      const { instances } = await connection.call("services.discover", { ...service, statuses: ["*"], revision: jump.before });
+      const params = { ...service, statuses: ["*"], revision: jump.before };
+      const { instances } = await connection._callUnasked("services.discover", params);
       return instances.some((one) => one.instance === instance && one.session === holder);
     } catch (error) {
       if (!hasCode(error, "compacted", "permission_denied")) throw error;
@@ -275,7 +276,7 @@ export class KeptRegistration implements Registration {
       // The source yields no items, so `next` settles when the stream ends.
       await openStream(session.connection, source, { signal })
         .then((stream) => stream.next())
-        .catch(ignore);
+        .catch((error: unknown) => warnIfDenied(source.op, error));
       await sleep(REWATCH_MIN_MS + backoff(++failures), signal);
     }
   }
@@ -306,7 +307,7 @@ export class KeptRegistration implements Registration {
     const { connection, closing } = this.#pool;
     for (let failures = 1; !closing.aborted; failures++) {
       try {
-        await connection.call("services.deregister", { ...this.#key, session }, { timeoutMs: Infinity });
+        await connection._callUnasked("services.deregister", { ...this.#key, session }, { timeoutMs: Infinity });
         return;
       } catch (error) {
         if (hasCode(error, "not_found", "session_not_found", "not_held", "client_closed", "cluster_mismatch")) return;

@@ -150,7 +150,7 @@ export class RenewedSession implements Session {
   async verify(): Promise<boolean> {
     while (this.alive) {
       const options = { signal: this.signal, timeoutMs: Infinity };
-      const answer = await this.connection.call("leases.keepalive", { leases: [this.id] }, options).catch(ignore);
+      const answer = await this.connection._callUnasked("leases.keepalive", { leases: [this.id] }, options).catch(ignore);
       if (answer?.ttls_ms[0]) break;
       if (answer) this.lose("it expired or was closed");
       else await sleep(RETRY_MAX_MS, this.signal);
@@ -205,7 +205,7 @@ export class RenewedSession implements Session {
     const { connection } = this;
     for (let failures = 1; ; failures++) {
       try {
-        await connection.call("sessions.close", { session: this.id });
+        await connection._callUnasked("sessions.close", { session: this.id });
         return;
       } catch (error) {
         if (!isTemporary(error) || connection.state === "closed") return;
@@ -260,7 +260,7 @@ export class RenewedSession implements Session {
     this.#renewAt = sentAt + this.ttlMs / 3;
     try {
       const options = { once: true, timeoutMs: this.ttlMs / 3 };
-      const { ttls_ms } = await this.connection.call("leases.keepalive", { leases: [this.id] }, options);
+      const { ttls_ms } = await this.connection._callUnasked("leases.keepalive", { leases: [this.id] }, options);
       if (!this.alive) return;
       this.#refusal = "";
       this.#renewedLateMs = lateMs;

@@ -381,7 +381,7 @@ class ResumePoint implements Source<"topics.subscribe", Message> {
     let page = "";
     do {
       if (names.length >= countMax) return undefined;
-      const result = await this.#connection.call("topics.list", { namespace, pattern, page, limit });
+      const result = await this.#connection._callUnasked("topics.list", { namespace, pattern, page, limit });
       for (const { topic } of result.topics) names.push(topic);
       page = result.next;
     } while (page);

@@ -104,7 +104,7 @@ class Link:
     def send_if_open(self, body: Any, sink: Any, limit: float | None) -> None:
         self.send_and_forget(body)
 
-    def call_uncancellable(self, body: LimitCharge, limit: float) -> asyncio.Future[None]:
+    def call_unasked(self, body: LimitCharge, limit: float) -> asyncio.Future[None]:
         answer = self.loop.create_future()
         if self.is_old:
             answer.set_exception(UpgradeNeeded())

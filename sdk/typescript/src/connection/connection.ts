@@ -1,7 +1,7 @@
 /** A connection to the cluster that outlives any single socket: failover, retries and authentication. */
 
 import { toJson } from "../bytes.ts";
-import { CoordinatorError, hasCode, ignore, invalid, isolated } from "../errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid, isolated, warnIfDenied } from "../errors.ts";
 import { CHANGES, SENT_ONCE } from "../generated/protocol.ts";
 import { checkOptions } from "../options.ts";
 import { hasOrigin, type WebSocketFactory } from "../platform.ts";
@@ -293,6 +293,13 @@ export class Connection {
     }
   }
 
+  /** Like `call`, but log a refusal, because the program may never see it. @internal */
+  _callUnasked<K extends Operation>(op: K, params: Params<K>, options?: CallOptions): Promise<Result<K>> {
+    const answer = this.call(op, params, options);
+    answer.catch((error: unknown) => warnIfDenied(op, error));
+    return answer;
+  }
+
   /**
    * Call an operation. It is retried across broken connections, and a change is applied at most once.
    * With `once` it is sent on the present connection only, and never retried.
@@ -513,7 +520,7 @@ export class Connection {
   #onHeaderChange(previous: Header, header: Header): void {
     if (!this.#hello) return;
     if (header.members !== previous.members && this.#options.discoverMembers !== false) {
-      this.call("cluster.members", {}).then(({ members }) => {
+      this._callUnasked("cluster.members", {}).then(({ members }) => {
         this.#learn(members.flatMap((member) => member.client_urls));
       }, ignore);
     }

@@ -2164,6 +2164,7 @@ export interface SemaphoreGet {
   revision?: number;
   serializable?: boolean;
   max_staleness_ms?: number;
+  limit_only?: boolean;
 }
 
 export interface SemaphoreHolder {

@@ -1,0 +1,1 @@
+"""Tests of the requests that the SDKs and the agent send without being asked."""
