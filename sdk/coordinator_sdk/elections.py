@@ -36,9 +36,8 @@ if TYPE_CHECKING:
     from msgspec import Raw
 
     from ._base.health import Check
-    from ._connection.connection import ClusterConnection
     from .protocol.requests import BaseRequest
-    from .sessions import OpenSession, Sessions
+    from .sessions import OpenSession
 
 __all__ = ["ElectionWatch", "Elections", "Leadership"]
 
@@ -181,10 +180,6 @@ class Elections(HandsOver[ElectionInfo]):
     _list_request = ElectionList
     _hand_over_request = ElectionHandOver
 
-    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
-        super().__init__(link, sessions, namespace)
-        self._campaigns: set[Campaign] = set()
-
     def lead(
         self,
         name: str,
@@ -250,6 +245,9 @@ class Elections(HandsOver[ElectionInfo]):
         a hand-over or an outage of any length. If the function raises, the process resigns, logs
         the error, and campaigns again after a pause that doubles from 1 s to 60 s.
 
+        On SIGTERM, unless the program handles that signal itself, the function is cancelled. Once
+        it has ended, the process resigns and terminates.
+
         Args:
             name: Name of the election.
             function: Called with the `Leadership` of each term. It should return soon after
@@ -274,7 +272,7 @@ class Elections(HandsOver[ElectionInfo]):
             AcquireTimeout: Not elected within ``timeout``.
             SessionLost: The given ``session`` has ended.
         """
-        work = Work(function, is_async=True, argument="function", prefers_run=True)
+        work = Work(function, is_async=True, argument="function", leads=True, prefers_term=True)
         lead = partial(
             self.lead,
             name,
@@ -286,16 +284,13 @@ class Elections(HandsOver[ElectionInfo]):
             every=every,
             failures=failures,
         )
-        campaign = Campaign(work, lead, self._link.policy, timeout)
-        self._campaigns.add(campaign)
-        try:
+        campaign = Campaign(work, lead, self._link.here(), timeout)
+        with campaign.workers.campaigning(campaign):
             result: _T = await campaign.run()
-        finally:
-            self._campaigns.discard(campaign)
         return result
 
     def _settle(self) -> None:
-        for campaign in self._campaigns:
+        for campaign in self._link.workers.campaigns.copy():
             campaign.stop_waiting()
 
     def observe(self, name: str, *, start_revision: int = 0) -> ElectionWatch:

@@ -767,8 +767,12 @@ class Elections(SyncWrapper[_elections.Elections], covers=_elections.Elections):
         function raises, the process resigns, logs the error, and campaigns again after a pause
         that doubles from 1 s to 60 s.
 
+        On SIGTERM, unless the program handles that signal itself, `Leadership.check` raises, and a
+        function in the main thread is interrupted with `SystemExit`. Once the function has ended,
+        the process resigns and terminates.
+
         """
-        work = Work(function, is_async=False, argument="function", prefers_run=True)
+        work = Work(function, is_async=False, argument="function", leads=True, prefers_term=True)
         lead = partial(
             self.lead,
             name,
@@ -780,8 +784,9 @@ class Elections(SyncWrapper[_elections.Elections], covers=_elections.Elections):
             every=every,
             failures=failures,
         )
-        campaign = Campaign(work, lead, self._inner._link.policy, timeout)
-        result: T = campaign.run_in_thread(unwrap, self._sleep)
+        campaign = Campaign(work, lead, self._inner._link, timeout)
+        with campaign.workers.campaigning(campaign):
+            result: T = campaign.run_in_thread(unwrap, self._sleep)
         return result
 
     def _sleep(self, seconds: float) -> None:

@@ -28,6 +28,12 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator_sdk")
 
 ERROR_CHARACTERS_MAX = 1000
+_TERM_NAMES = ("term", "leadership")
+_BLOCKING_LEADER_ADVICE = (
+    "pass it to `elections.run` of `coordinator_sdk.sync.Client`, and call `term.check()` before "
+    "each of its steps"
+)
+"""A thread of the asynchronous client would outlive its term, and run beside the next one."""
 
 
 class Work:
@@ -37,7 +43,8 @@ class Work:
         function: The user's function.
         is_async: Whether it must be asynchronous; otherwise it must not be.
         argument: The argument in which the user passed it, for messages.
-        prefers_run: Whether it also gets the run if its parameter is optional.
+        leads: Whether it runs for a whole term of leadership, and so must be stoppable.
+        prefers_term: Whether an optional parameter can also receive the term.
 
     Attributes:
         name: Its qualified name, for messages.
@@ -47,7 +54,13 @@ class Work:
     """
 
     def __init__(
-        self, function: Any, *, is_async: bool, argument: str = "work", prefers_run: bool = False
+        self,
+        function: Any,
+        *,
+        is_async: bool,
+        argument: str = "work",
+        leads: bool = False,
+        prefers_term: bool = False,
     ) -> None:
         self._argument = argument
         if inspect.iscoroutine(function):
@@ -61,19 +74,42 @@ class Work:
         self.name: str = _name_of(function)
         self._function = function
         if is_async and not may_be_async(function):
+            in_thread = f"pass `lambda: asyncio.to_thread({self.name.split('.')[-1]})`"
             raise self._invalid(
                 f"{self.name} is not asynchronous, and would block the event loop: define it with "
-                f"`async def`, or pass `lambda: asyncio.to_thread({self.name.split('.')[-1]})`"
+                f"`async def`, or {_BLOCKING_LEADER_ADVICE if leads else in_thread}"
             )
         self._is_async = is_async
+        self._leads = leads
         if not is_async and is_coroutine_function(function):
             raise self._asynchronous_error()
-        self._takes_run = not _accepts(function, 0) or (prefers_run and _accepts(function, 1))
+        self._takes_run = not _accepts(function, 0) or (prefers_term and self._may_want_term())
         if self._takes_run and not _accepts(function, 1):
             raise self._invalid(
                 f"{self.name}{signature_of(function)} must be callable without arguments, "
                 "or with only the run: bind its other arguments with `functools.partial`"
             )
+
+    def _may_want_term(self) -> bool:
+        """Return whether the function's first optional parameter may be meant for the term."""
+        if not _accepts(self._function, 1):
+            return False
+        try:
+            first = next(iter(signature_of(self._function).parameters.values()))
+        except (TypeError, ValueError):  # A built-in function may have no signature.
+            return True
+        if first.name in _TERM_NAMES:
+            return True
+        if isinstance(first.default, int | float | str | bytes):  # Such as `paused=False`.
+            return False
+        _log.warning(
+            "%s receives the term in its optional parameter `%s`: if that is intended, name the "
+            "parameter `term` or make it required; otherwise pass `lambda: %s()`",
+            self.name,
+            first.name,
+            self.name.split(".")[-1],
+        )
+        return True
 
     def _invalid(self, why: str) -> InvalidRequest:
         return InvalidRequest(f"{self._argument}: {why}", field="work")
@@ -104,9 +140,14 @@ class Work:
         """
         awaitable = self.call(run)
         if not isinstance(awaitable, Awaitable):
+            advice = (
+                f"; if it blocks, {_BLOCKING_LEADER_ADVICE}"
+                if self._leads
+                else ", such as `asyncio.to_thread(function)`"
+            )
             raise self._invalid(
                 f"{self.name} returned {type(awaitable).__name__}, which cannot be awaited: it "
-                "must return a coroutine, such as `asyncio.to_thread(function)`"
+                f"must return a coroutine{advice}"
             )
         return await awaitable
 

@@ -2,19 +2,25 @@
 
 `Campaign` decides what follows each attempt to lead. It runs an asynchronous function in a task,
 and an ordinary one in the calling thread, so that Ctrl-C and thread-local resources reach it.
+
+On SIGTERM, `Workers` stops the function, and ends the sessions once it has ended. The call does not
+return meanwhile, because the program would take that for the end of its work.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import signal
 from typing import TYPE_CHECKING, Any, Final
 
 from .._base.arguments import Duration, check_timeout
+from .._base.cancel_scopes import cancel_scope, is_scope_cancelled
 from .._connection.calls import log_crash
 from .._connection.clock import now
 from .._parts.backoff import Backoff, doubling
 from .._parts.timeouts import deadline_after, seconds_until
+from .._workers import sigterm
 from ..errors import (
     AcquireTimeout,
     ClientClosed,
@@ -31,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from .._base.work import Work
-    from .._connection.endpoints import RetryPolicy
+    from .._connection.connection import ClusterConnection
     from .handover import Replaceable
 
 RESTART_SECONDS: Final = 1.0
@@ -39,6 +45,7 @@ RESTART_SECONDS: Final = 1.0
 RESTART_SECONDS_MAX: Final = 60.0
 """The longest pause. A term that lasts longer than this resets the pause."""
 
+_TERMINATING: Final = "the process has received SIGTERM"
 _FINAL_REFUSALS: Final = (InvalidRequest, ClientClosed, ClusterMismatch, WouldDeadlock)
 _log = logging.getLogger("coordinator_sdk")
 
@@ -49,27 +56,33 @@ class Campaign:
     Args:
         work: The function.
         lead: Creates a candidacy, given its ``timeout``.
-        policy: Paces the attempts while the cluster is unreachable.
+        link: The client's connection.
         timeout: The longest wait for each term.
         restarts: Paces the attempts after a failure.
         is_unattended: Whether nobody would handle an error, so that only a closed client raises.
+
+    Attributes:
+        workers: The client's workers, with which it stops on SIGTERM.
+        function_name: The qualified name of the function.
     """
 
     def __init__(
         self,
         work: Work,
         lead: Callable[..., Any],
-        policy: RetryPolicy,
+        link: ClusterConnection,
         timeout: Duration | None = None,
         *,
         restarts: Backoff | None = None,
         is_unattended: bool = False,
     ) -> None:
+        self.workers = link.workers
+        self.function_name = work.name
         self._work = work
         self._lead = lead
         self._timeout = check_timeout(timeout)
         self._deadline = deadline_after(self._timeout)
-        self._retries = Backoff(policy)
+        self._retries = Backoff(link.policy)
         self._restarts = restarts or doubling(RESTART_SECONDS, RESTART_SECONDS_MAX)
         self._is_unattended = is_unattended
         self._elected_at: float | None = None
@@ -77,6 +90,13 @@ class Campaign:
         self._is_finished = False
         self._result: Any = None
         self._task: asyncio.Task[Any] | None = None
+        self._scope: Any = None
+        """AnyIO's cancel scope around the running function, if the program uses AnyIO."""
+        self._term: Replaceable | None = None
+        """The term whose function is running."""
+        self._is_in_main_thread = False
+        self._is_stopped = False
+        """Whether SIGTERM has stopped the function in its current term."""
 
     # ------------------------------------------------------------- running
 
@@ -84,7 +104,11 @@ class Campaign:
         """Run an asynchronous function until it finishes, and return its result."""
         while True:
             term = self._new_term()
+            term._creation_site = None  # It is never entered if the client closes first.
             error = await self._in_task(self._lead_once(term), term.name)
+            if self.workers.is_terminating:
+                self._report_failed_stop(term, error)
+                await self.workers.wait_until_drained()
             pause = self._pause_after(term, error)
             if pause is None:
                 return self._result
@@ -95,15 +119,24 @@ class Campaign:
         self, unwrap: Callable[[Any], Replaceable], sleep: Callable[[float], None]
     ) -> Any:
         """Like `run`, for an ordinary function and the terms of the synchronous client."""
+        self._is_in_main_thread = sigterm.can_interrupt_this_thread()
         while True:
             term, error = self._new_term(), None
             inner = unwrap(term)
+            inner._creation_site = None
             try:
                 with term:
-                    self._elected_at = now()
-                    self._on_return(inner, self._work.call(term))
+                    try:
+                        if self._begin_function(inner):
+                            self._on_return(inner, self._work.call(term))
+                    finally:
+                        self._term = None
             except Exception as raised:
                 error = raised
+            finally:
+                if self.workers.is_terminating:
+                    self._report_failed_stop(inner, error)
+                    sigterm.wait_for_held_signal()
             pause = self._pause_after(inner, error)
             if pause is None:
                 return self._result
@@ -117,14 +150,25 @@ class Campaign:
     def _new_term(self) -> Any:
         return self._lead(timeout=seconds_until(self._deadline))
 
+    def _begin_function(self, term: Replaceable) -> bool:
+        """Record the start of a term, and return whether its function may run."""
+        self._elected_at, self._is_stopped = now(), False
+        # The event loop sets the flag before it reads the term, so one side sees the other.
+        self._term = term
+        return not self.workers.is_terminating
+
     async def _lead_once(self, term: Replaceable) -> BaseException | None:
         """Lead for one term. A request to exit is returned, because it would stop the loop."""
         if term._link.closing:
             raise term._link.not_connected()
         try:
             async with term:
-                self._elected_at = now()
-                self._on_return(term, await self._work.start(term))
+                try:
+                    with cancel_scope() as self._scope:
+                        if self._begin_function(term):
+                            self._on_return(term, await self._work.start(term))
+                finally:
+                    self._term = self._scope = None
         except (KeyboardInterrupt, SystemExit) as error:
             return error
         return None
@@ -132,7 +176,7 @@ class Campaign:
     async def _in_task(self, step: Any, name: str) -> BaseException | None:
         """Run a step in its own task, so that it cannot cancel the caller; return its error."""
         task = self._task = asyncio.create_task(step, name=f"lead-{name}")
-        await _wait_and_forward_cancellation(task)
+        await self._wait_and_forward_cancellation(task)
         try:
             exit_request = task.result()
         except BaseException as error:
@@ -141,12 +185,73 @@ class Campaign:
             raise exit_request
         return None
 
+    async def _wait_and_forward_cancellation(self, task: asyncio.Task[Any]) -> None:
+        """Wait until a task has ended; if the caller is cancelled, raise that only afterwards."""
+        cancellation, is_shielded = None, False
+        while not task.done():
+            try:
+                with cancel_scope(shield=is_shielded):  # AnyIO would repeat its cancellation.
+                    await asyncio.wait([task])
+            except asyncio.CancelledError as error:
+                cancellation = error
+                is_from_anyio = not is_shielded and is_scope_cancelled()
+                is_shielded |= is_from_anyio
+                if is_from_anyio and self._scope is not None:
+                    self._scope.cancel()  # Unlike `Task.cancel`, this spares shielded cleanup.
+                else:
+                    task.cancel()
+        if cancellation is not None:
+            log_crash(task)
+            if not task.cancelled() and task.exception() is None and task.result() is not None:
+                raise task.result()  # The function has asked to exit while it was stopping.
+            raise cancellation
+
+    # ------------------------------------------------------------- SIGTERM
+
+    @property
+    def is_in_function(self) -> bool:
+        """Whether the function is running."""
+        return self._term is not None
+
+    def stop_function(self) -> None:
+        """Make the function stop, without ending its term; the event loop repeats this call."""
+        if (term := self._term) is None or self._is_stopped:
+            return
+        if self._is_in_main_thread:
+            sigterm.run_handler_again()
+            return
+        self._is_stopped = True
+        if self._task is None:
+            _ask_thread_to_stop(term)
+        else:
+            term.asked_to_leave.take(_TERMINATING)
+            self._task.cancel(_TERMINATING)
+
+    def interrupt_main_thread(self) -> None:
+        """Interrupt the function once, if it is due to stop; runs in the signal handler.
+
+        Raises:
+            SystemExit: The handler has interrupted the function.
+        """
+        is_due = self._is_in_main_thread and self.workers.is_terminating and not self._is_stopped
+        if is_due and (term := self._term) is not None:
+            self._is_stopped = True
+            # If it were asked any earlier, the exception could interrupt its cleanup.
+            if (loop := self.workers.running_loop) is not None:
+                loop.call_soon_threadsafe(_ask_thread_to_stop, term)
+            raise SystemExit(128 + signal.SIGTERM)
+
+    def _report_failed_stop(self, term: Replaceable, error: BaseException | None) -> None:
+        is_expected = isinstance(error, SessionLost) or not isinstance(error, Exception)
+        if self._is_stopped and not is_expected:
+            _log.error("%s failed while it was stopping", term.name, exc_info=error)
+
     # ------------------------------------------------------------- deciding
 
     def _on_return(self, term: Replaceable, result: Any) -> None:
         """Keep the function's result, unless it returned because its term was ending."""
         # A hand-over can be withdrawn while the function is already stopping.
-        if not (term.asked_to_leave._was_ever_set or term.lost.is_set()):
+        if not (self._is_stopped or term.asked_to_leave._was_ever_set or term.lost.is_set()):
             self._is_finished, self._result = True, result
 
     def _pause_after(self, term: Replaceable, error: BaseException | None) -> float | None:
@@ -205,17 +310,8 @@ class Campaign:
         return pause
 
 
-async def _wait_and_forward_cancellation(task: asyncio.Task[Any]) -> None:
-    """Wait until a task has ended; if the caller is cancelled, raise that only afterwards."""
-    cancellation = None
-    while not task.done():
-        try:
-            await asyncio.wait([task])
-        except asyncio.CancelledError as error:
-            cancellation = error
-            task.cancel()
-    if cancellation is not None:
-        log_crash(task)
-        if not task.cancelled() and task.exception() is None and task.result() is not None:
-            raise task.result()  # The function has asked to exit while it was stopping.
-        raise cancellation
+def _ask_thread_to_stop(term: Replaceable) -> None:
+    """Set everything that a thread may watch; the cluster still accepts its guarded writes."""
+    term.asked_to_leave.take(_TERMINATING)
+    term.reason_lost = term.reason_lost or _TERMINATING
+    term.lost.set()

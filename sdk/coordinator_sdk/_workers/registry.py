@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import logging
 import weakref
 from typing import TYPE_CHECKING
 
+from .._connection.clock import now
 from . import sigterm
-from .slot import Slot, enclosing_slots, finish_slots, leave_slots
+from .slot import CLEANUP_SECONDS, Slot, enclosing_slots, finish_slots, leave_slots
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterator
 
     from .._connection.connection import ClusterConnection
+    from .._grants.campaigns import Campaign
     from .worker import Worker
 
 DEFAULT_GRACE = 20.0
 """The default grace period in seconds; Kubernetes kills a process 30 s after SIGTERM."""
+
+_log = logging.getLogger("coordinator_sdk")
 
 
 class Workers:
@@ -25,6 +31,8 @@ class Workers:
     Attributes:
         grace: The client's grace period, in seconds.
         slots: The occupied slots of all workers.
+        campaigns: The running calls of `Elections.run`; any thread may add or remove one.
+        is_terminating: Whether SIGTERM is about to end the process, so that none may lead.
         is_stopping: Whether the workers must take no more items.
         is_closing: Whether they stop because the client is being closed.
         handles_sigterm: Whether SIGTERM stops them; off in programs that do that themselves.
@@ -35,6 +43,8 @@ class Workers:
     ) -> None:
         self.grace = grace
         self.slots: set[Slot] = set()
+        self.campaigns: set[Campaign] = set()
+        self.is_terminating = False
         self.is_stopping = False
         self.is_closing = False
         self.handles_sigterm = True
@@ -67,13 +77,30 @@ class Workers:
         if self.handles_sigterm:
             sigterm.watch(self)
 
+    @contextlib.contextmanager
+    def campaigning(self, campaign: Campaign) -> Iterator[None]:
+        """Register a campaign for the duration of a ``with``."""
+        try:
+            self.campaigns.add(campaign)
+            if self.handles_sigterm:
+                sigterm.watch_campaigns(self)
+            yield
+        finally:
+            self.campaigns.discard(campaign)
+            sigterm.update()
+
+    @property
+    def has_workers(self) -> bool:
+        """Whether there is anything to drain."""
+        return bool(self._has_functions or self._workers or self.slots)
+
     @property
     def is_active(self) -> bool:
         """Whether there is anything for SIGTERM to stop."""
         link = self._link()
         if link is None or link.closed:
             return False
-        return bool(self._has_functions or self._workers or self.slots)
+        return self.has_workers or bool(self.campaigns)
 
     @property
     def running_loop(self) -> asyncio.AbstractEventLoop | None:
@@ -128,10 +155,30 @@ class Workers:
             self._signal_passed.clear()
         await self.drain()
 
+    async def stop_campaigns(self, grace: float) -> None:
+        """Stop the functions that lead, and give them ``grace`` seconds to clean up."""
+        self.is_terminating = True
+        deadline = now() + max(grace, CLEANUP_SECONDS)
+        while (leading := self._leading()) and now() < deadline:
+            for campaign in leading:
+                campaign.stop_function()
+            await asyncio.sleep(sigterm.POLL_SECONDS)
+        for campaign in leading:
+            _log.error(
+                "%s did not stop after SIGTERM, so this process exits without resigning, and its "
+                "successor must wait for the TTL",
+                campaign.function_name,
+            )
+
+    def _leading(self) -> list[Campaign]:
+        return [campaign for campaign in self.campaigns.copy() if campaign.is_in_function]
+
     async def end_sessions(self) -> None:
-        """Release what the client holds, because the process is about to end."""
-        await self._end_sessions()
+        """Release what the client holds before the process ends, unless a leader still works."""
+        if not self._leading():
+            await self._end_sessions()
 
     def signal_passed(self) -> None:
         """Record that the program's own handler has got the signal."""
+        self.is_terminating = False
         self._signal_passed.set()

@@ -6,6 +6,9 @@ be delayed, because the loop learns of the signal through a socket; it runs duri
 
 Repeated signals are ignored during the drain. Workers do not restart afterward, but a program that
 continues can still run jobs, including those whose calls waited for the drain.
+
+The functions of `Elections.run` are stopped only if the signal will end the process, so they never
+cause a program's own handler to be wrapped. They stop after the workers, which they may contain.
 """
 
 from __future__ import annotations
@@ -45,6 +48,7 @@ class _State:
     Attributes:
         watched: The clients' workers; immutable, so that a signal handler can read it.
         is_new: Whether a worker has been added since the main thread last looked.
+        has_new_campaign: The same for a call of `Elections.run`.
         handler: The handler that was installed last.
         draining: The workers for which the signal is being held.
         is_drained: Whether they have finished, so that the next signal is passed on.
@@ -59,23 +63,45 @@ class _State:
         self.lock = _thread.RLock()  # Never patched, so the native threads of clients can share it.
         self.watched: tuple[weakref.ref[Workers], ...] = ()
         self.is_new = False
+        self.has_new_campaign = False
         self.draining: list[Workers] = []
         self.is_drained = False
 
     def active(self) -> list[Workers]:
-        """Return the workers of the clients that have any."""
+        """Return the workers of the clients that have any, or that have campaigns."""
         return [each for ref in self.watched if (each := ref()) is not None and each.is_active]
 
 
 _state = _State()
-PROCESS.after_fork(_state.reset)
+
+
+def _after_fork() -> None:
+    """Forget the parent's workers, and let the signal end a leader's child at once."""
+    active = _state.active()
+    _state.reset()
+    if active and not any(each.has_workers for each in active):
+        update()
+
+
+PROCESS.after_fork(_after_fork)
 
 
 def watch(workers: Workers) -> None:
     """Drain these workers on SIGTERM."""
+    _remember(workers)
+    reinstall()
+
+
+def watch_campaigns(workers: Workers) -> None:
+    """Stop the campaigns of this client on SIGTERM, unless the program handles the signal."""
+    _remember(workers)
+    _state.has_new_campaign = True
+    update()
+
+
+def _remember(workers: Workers) -> None:
     with _state.lock:
         _state.watched = tuple(map(weakref.ref, {*_state.active(), workers}))
-    reinstall()
 
 
 def reinstall() -> None:
@@ -86,15 +112,17 @@ def reinstall() -> None:
 
 def update() -> None:
     """Install or remove the handler as needed; does nothing outside the main thread."""
-    if not (_state.is_new or _state.handler) or _state.draining or sys.platform == "win32":
+    may_change = _state.is_new or _state.has_new_campaign or _state.handler
+    if not may_change or _state.draining or sys.platform == "win32":
         return
     if threading.current_thread() is not threading.main_thread():
         return
     is_new, _state.is_new = _state.is_new, False
+    has_new_campaign, _state.has_new_campaign = _state.has_new_campaign, False
     with contextlib.suppress(ValueError):  # Only the main interpreter may set handlers.
         if not _state.active():
             _uninstall()
-        elif is_new:
+        elif is_new or (has_new_campaign and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL):
             _install()
 
 
@@ -146,13 +174,18 @@ class _Handler:
         # If it is not installed, a later handler has called it, and decides when the program ends.
         is_installed = signal.getsignal(signal.SIGTERM) is self
         if _state.draining and is_installed and not _state.is_drained:
+            for each in _state.draining:
+                for campaign in each.campaigns.copy():
+                    campaign.interrupt_main_thread()
             return  # A process often gets the signal twice: from its parent, and with its group.
         if not _state.draining:
-            active = [each for each in _state.active() if each.running_loop is not None]
+            is_fatal = is_installed and not callable(self.previous)
+            running = [each for each in _state.active() if each.running_loop is not None]
+            active = [each for each in running if is_fatal or each.has_workers]
             if active and is_installed and not is_loop_handler(self.previous):
                 _state.draining = active
                 # `threading` takes locks that the interrupted code may hold.
-                _thread.start_new_thread(_drain, (active, not callable(self.previous)))
+                _thread.start_new_thread(_drain, (active, is_fatal))
                 return
             _submit(active, lambda each: each.drain_for_signal(is_held=False))
         drained, _state.draining, _state.is_drained = _state.draining, [], False
@@ -172,8 +205,11 @@ def _drain(active: list[Workers], is_fatal: bool) -> None:
     """Drain the workers, and send the signal again; runs in a thread of its own."""
     try:
         grace = max(each.grace for each in active)
+        deadline = time.monotonic() + grace
         _wait(_submit(active, lambda each: each.drain_for_signal(is_held=True)), grace)
         if is_fatal:
+            remaining = max(0.0, deadline - time.monotonic())
+            _wait(_submit(active, lambda each: each.stop_campaigns(remaining)), remaining)
             # The program is still running, so it must keep its locks during this wait.
             _wait(_submit(active, lambda _: _wait_for_log_handlers()), 0.0)
             _wait(_submit(active, lambda each: each.end_sessions()), 0.0)
@@ -198,15 +234,35 @@ def _pass_on(active: list[Workers]) -> None:
     """
     while _state.draining is active:
         is_replaced = not isinstance(signal.getsignal(signal.SIGTERM), _Handler)
-        if isinstance(_thread.get_ident, BuiltinFunctionType):
-            # Sent to the process, it might reach another thread, and leave the main one blocked.
-            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
-        else:  # gevent has replaced threads with greenlets, whose ids mean nothing to the system.
+        if _has_native_threads():
+            _signal_main_thread()
+        else:
             os.kill(os.getpid(), signal.SIGTERM)
         if is_replaced:  # The program has set another handler meanwhile, which gets the signal.
             _state.draining, _state.is_drained = [], False
             _release_readers(active)
         time.sleep(RESEND_SECONDS)
+
+
+def can_interrupt_this_thread() -> bool:
+    """Whether an exception that the signal handler raises would reach the calling code."""
+    return _has_native_threads() and _thread.get_ident() == threading.main_thread().ident
+
+
+def run_handler_again() -> None:
+    """Make the main thread run the handler during a drain, unless the program has replaced it."""
+    if isinstance(signal.getsignal(signal.SIGTERM), _Handler):
+        _signal_main_thread()
+
+
+def _has_native_threads() -> bool:
+    """False if gevent has replaced threads with greenlets, whose ids mean nothing to the system."""
+    return isinstance(_thread.get_ident, BuiltinFunctionType)
+
+
+def _signal_main_thread() -> None:
+    # Sent to the process, it might reach another thread, and leave the main one blocked.
+    signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
 
 def _release_readers(drained: list[Workers]) -> None:

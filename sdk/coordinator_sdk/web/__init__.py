@@ -475,9 +475,9 @@ async def _wait_for_cluster(client: Client, ttl: float) -> None:
 async def _lead(client: Client, name: str, function: Function) -> None:
     """Run a function whenever this process leads, until it returns or this task is cancelled."""
     campaign = campaigns.Campaign(
-        Work(function, is_async=True, argument="leader_only"),
+        Work(function, is_async=True, argument="leader_only", leads=True),
         partial(client.elections.lead, name),
-        client._link.policy,
+        client._link,
         restarts=doubling(RESTART_SECONDS, RESTART_SECONDS_MAX),
         is_unattended=True,
     )
@@ -510,7 +510,7 @@ def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:
                 )
             named[f"{service}/{name}"] = function
     for function in named.values():
-        Work(function, is_async=True, argument=field)
+        Work(function, is_async=True, argument=field, leads=field == "leader_only")
     return named
 
 
