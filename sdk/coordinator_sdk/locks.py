@@ -701,6 +701,7 @@ class Locks(HandsOver[LockInfo]):
     _hand_over_request = LockHandOver
 
     @remembers_factory
+    @shows_usage('client.locks.lock("report", timeout=5)')
     def lock(
         self,
         name: str,
@@ -756,6 +757,7 @@ class Locks(HandsOver[LockInfo]):
         return warn_if_unused(lock)
 
     @remembers_factory
+    @shows_usage('client.locks.all("account/1", "account/2", timeout=5)')
     def all(
         self,
         *names: str,
@@ -811,6 +813,7 @@ class Locks(HandsOver[LockInfo]):
         return warn_if_unused(locks)
 
     @remembers_factory
+    @shows_usage('client.locks.semaphore("exports", limit=3, timeout=5)')
     def semaphore(
         self,
         name: str,

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -471,6 +472,20 @@ async def test_a_nonblocking_acquire_names_try_acquire(
     sync_lock = coordinator_sync_client.locks.lock("a")
     with pytest.raises(TypeError, match="try_acquire"):
         sync_lock.acquire(blocking=False)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("argument", ["blocking", "blocking_timeout"])
+def test_the_arguments_of_other_libraries_locks_name_the_timeout(
+    coordinator_client: Any, coordinator_sync_client: Any, argument: str
+) -> None:
+    calls = [coordinator_sync_client.locks.lock("a").acquire]
+    for locks in (coordinator_client.locks, coordinator_sync_client.locks):
+        calls += [partial(each, "a") for each in (locks.lock, locks.all, locks.semaphore)]
+    for call in calls:
+        with pytest.raises(TypeError) as raised:
+            call(**{argument: 1})
+        assert "timeout=" in str(raised.value)
 
 
 @pytest.mark.medium

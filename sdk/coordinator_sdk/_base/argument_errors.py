@@ -25,6 +25,11 @@ _ARGUMENTS = {"retention.max_age": "max_age", "back.delay": "delay", "expires": 
 """The arguments whose name is not just that of the field without its unit."""
 _INSTANTS = ("at_ms", "since_ms", "after_ms", "clock_ms", "expires_ms", "planned_ms")
 """Fields that are points in time, so that the numbers in their errors are not durations."""
+_FOREIGN_ARGUMENTS = {
+    "blocking": "a lock waits by default; to try once, pass timeout=0, or call try_acquire()",
+    "blocking_timeout": "timeout= limits the wait, and a lock's time_limit= how long it is held",
+}
+"""What to write instead of the arguments that locks take in `threading` and redis-py."""
 _FIELD = re.compile(r"\b([a-z_]+)_ms\b")
 _MILLISECONDS = re.compile(
     r"(?<![\w.])(\d+)(?: ms\b| milliseconds\b|(?![\w.]| (?:day|hour|min|s\b|sec)))"
@@ -42,6 +47,8 @@ def shows_usage(usage: str) -> Callable[[FunctionT], FunctionT]:
             except TypeError as error:
                 if error.__traceback__ and not error.__traceback__.tb_next:  # It never started.
                     error.add_note(f"Usage: {usage}")
+                    for name in kwargs.keys() & _FOREIGN_ARGUMENTS.keys():
+                        error.args = (f"{error}; {_FOREIGN_ARGUMENTS[name]}",)
                 raise
 
         @functools.wraps(function)

@@ -23,6 +23,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import re
 import sys
 import threading
 import weakref
@@ -45,7 +46,22 @@ _WORKERS = {
 }
 """For each pool's worker function: its module, and the variable with the current call."""
 
+_THREAD_NAME = re.compile(r"[\w .:-]{0,48}", re.ASCII)
+"""The start of a thread's name that is valid in the name of an owner."""
+
 _thread = threading.local()
+
+
+def _thread_name() -> str:
+    """Return the name that this thread had when it first asked."""
+    if _green.library() is not None:
+        return "thread"
+    if not hasattr(_thread, "name"):
+        # `current_thread` would register a foreign thread, which then seems to run until the exit.
+        names = {each.ident: each.name for each in threading.enumerate()}
+        valid = _THREAD_NAME.findall(names.get(threading.get_ident(), ""))[0]
+        _thread.name = valid.strip() or "thread"
+    return str(_thread.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +74,7 @@ class ThreadCaller:
         task: The task that it runs in, if its thread has an event loop.
         stack: Where it has called the client.
         thread: The ID of its thread.
+        name: The name of its thread.
     """
 
     flow: object
@@ -66,6 +83,7 @@ class ThreadCaller:
     stack: CallStack = field(default=CallStack((), may_be_pooled=False), compare=False)
     # The function is looked up late, because gevent and eventlet replace it.
     thread: int = field(default_factory=lambda: threading.get_ident(), compare=False)
+    name: str = field(default_factory=_thread_name, compare=False)
 
 
 class _Flow:
@@ -91,6 +109,14 @@ def current_caller() -> ThreadCaller:
         task = asyncio.current_task()
     reference = None if task is None else weakref.ref(task)
     return ThreadCaller(flow, task=reference, stack=CallStack.current())
+
+
+def name_of(caller: object) -> str:
+    """Return the name of a caller's thread, or else that of the current task."""
+    if isinstance(caller, ThreadCaller):
+        return caller.name
+    task = asyncio.current_task()
+    return task.get_name()[:48] if task else "task"
 
 
 def waits_for(holder: object, caller: object) -> bool:

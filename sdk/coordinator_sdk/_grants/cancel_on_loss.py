@@ -20,11 +20,15 @@ from .generators import waiting_frames
 if TYPE_CHECKING:
     from types import FrameType
 
+    from .._connection.connection import ClusterConnection
+
 CLEANUP_SECONDS = 20.0
 """How long a body may run after each cancellation."""
 INTERRUPTIONS = (asyncio.CancelledError, GeneratorExit)
 """How a cancelled body ends; the second if its generator is closed by a cancelled consumer."""
 
+_WAITING_MODULE = "coordinator_sdk._blocking.background"
+"""Where a thread waits for a call of the synchronous client."""
 _log = logging.getLogger("coordinator_sdk")
 
 
@@ -91,9 +95,10 @@ class Body:
 class ThreadBody:
     """The body of a synchronous ``with``, which can be reported but not cancelled."""
 
-    __slots__ = ("_thread", "_timer")
+    __slots__ = ("_link", "_thread", "_timer")
 
-    def __init__(self, thread: int) -> None:
+    def __init__(self, thread: int, link: ClusterConnection) -> None:
+        self._link = link
         self._thread = thread
         self._timer: asyncio.Handle | None = None
 
@@ -107,6 +112,12 @@ class ThreadBody:
 
     def _report_thread(self, message: str) -> None:
         frame = sys._current_frames().get(self._thread)  # Greenlets are not listed.
+        may_be_in_call = frame is None or frame.f_globals.get("__name__") == _WAITING_MODULE
+        is_outage = not self._link.connected or self._link.leaderless is not None
+        if may_be_in_call and is_outage:  # The thread has had no chance to check.
+            self._timer = None
+            self.cancel(message)
+            return
         stack = [] if frame is None else traceback.format_stack(frame)
         _report(
             message, "a thread cannot be cancelled, so it must check for the loss itself", stack

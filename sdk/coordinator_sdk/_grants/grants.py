@@ -50,7 +50,7 @@ from ..protocol.tickets import (
     TicketState,
 )
 from ..sessions import Session, session_or_ttl
-from .callers import ThreadCaller, has_ended, waits_for
+from .callers import ThreadCaller, has_ended, name_of, waits_for
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
 from .errors import AcquireTimeout as _SessionEndedInQueue
 from .generators import entering_generator
@@ -214,7 +214,7 @@ class Grant(Held, WarnsIfUnused):
 
     # Most grants never change these. CPython is slower with objects of 30 or more attributes.
     _owner_prefix = ""
-    """Prefix of the generated owner name; the task's name if empty."""
+    """Prefix of the generated owner name; the name of the task or thread if empty."""
     _leave_request: LeaveRequest | None = None
     _health: HealthCheck | None = None
     """The health check that the holder must keep passing."""
@@ -344,6 +344,9 @@ class Grant(Held, WarnsIfUnused):
         timeout = None if timeout is None else check_timeout(timeout)
         self._check_deadlock(timeout, caller)
         self._reset()
+        if self._given_owner is None:
+            # The previous owner may still be in the queue, because its release is being retried.
+            self._owner = f"{self._owner_prefix or name_of(caller)}#{next(_serial)}"
         deadline = None if timeout is None else now() + timeout
         try:
             if self._health is not None:
@@ -509,11 +512,6 @@ class Grant(Held, WarnsIfUnused):
             self._leave_request.take("")
         self._token = self._position = 0
         self._ticket = f"{_SDK_TICKET}{generator.getrandbits(64):016x}"
-        if self._given_owner is None:
-            task = asyncio.current_task()
-            name = self._owner_prefix or (task.get_name()[:48] if task else "task")
-            # The previous owner may still be in the queue, because its release is being retried.
-            self._owner = f"{name}#{next(_serial)}"
 
     async def _enqueue(self, deadline: float | None) -> tuple[Session, TicketState]:
         """Join the queue with a live session, and wait for the outcome."""
@@ -778,7 +776,7 @@ class Grant(Held, WarnsIfUnused):
     async def _enter(self, caller: ThreadCaller) -> None:
         """Acquire it for a thread's ``with``."""
         await self._acquire(caller=caller)
-        self._begin_block(caller, ThreadBody(caller.thread))
+        self._begin_block(caller, ThreadBody(caller.thread, self._link))
 
     def _begin_block(self, caller: object, body: Body | ThreadBody) -> None:
         self._register_caller(caller)

@@ -206,7 +206,7 @@ class MessageState:
             self.lost.set()
         if self.body is not None and not self.is_settled:
             if self.slot is not None and self.slot.thread:
-                self.thread_body = ThreadBody(self.slot.thread)
+                self.thread_body = ThreadBody(self.slot.thread, self.batch.session._link)
             (self.thread_body or self.body).cancel(f"{self.title} was lost: {reason}")
 
     @property

@@ -195,7 +195,7 @@ class Run(Held):
         """Like `_begin`, for work that runs in the marked thread, and so cannot be cancelled."""
         await self._begin()
         mark.adopt()
-        self._body = ThreadBody(mark.thread)
+        self._body = ThreadBody(mark.thread, self._link)
         if self._token and self._time_limit is not None:
             error = time_limit_error(self._time_limit)
             self._limit_timer = self._link.loop.call_later(self._time_limit, self._overran, error)

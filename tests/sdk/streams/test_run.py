@@ -3,29 +3,41 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import gc
 import logging
+import multiprocessing
+import signal
 import sys
 import threading
+import time
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import anyio
 import pytest
 
 from coordinator_sdk import (
     AcquireTimeout,
     Client,
     ClientClosed,
+    CoordinatorError,
     InvalidRequest,
     Leadership,
     LockLost,
     SessionLost,
     sync,
 )
-from coordinator_sdk._grants import campaigns
+from coordinator_sdk._base.work import Work
+from coordinator_sdk._grants import campaigns, cancel_on_loss
+from coordinator_sdk._grants.handover import LeaveRequest
+from coordinator_sdk._parts import timeouts as sdk_timeouts
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
 from tests.sdk.streams.conftest import VARIANT
+from tests.simulation.clock import VirtualLoop
 from tests.support import processes
 from tests.support.waiting import block_until, poll, until
 
@@ -186,6 +198,171 @@ def test_closing_the_client_ends_every_thread(
         block_until("the failure", lambda: "c failed" in caplog.text)
         sync_client.close()
     assert [type(each.exception()) for each in runs] == [ClientClosed] * 3
+
+
+async def test_the_pause_after_a_failure_does_not_count_against_the_timeout(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The pause is longer than the timeout, all of which must remain for the next term."""
+    clock = VirtualLoop()
+    timeouts = []
+
+    class Term:
+        name, _link, _session_or_ttl = "a", client._link, 10
+
+        def __init__(self, timeout: float) -> None:
+            timeouts.append(timeout)
+            self.lost, self.asked_to_leave = asyncio.Event(), LeaveRequest()
+
+        async def __aenter__(self) -> None:
+            pass
+
+        async def __aexit__(self, *exc: object) -> None:
+            pass
+
+    async def fail_twice() -> None:
+        if len(timeouts) < 3:
+            raise ValueError
+
+    monkeypatch.setattr(sdk_timeouts, "now", clock.time)
+    campaign = campaigns.Campaign(Work(fail_twice, is_async=True), Term, client._link, 0.5)
+    with contextlib.closing(clock):
+        await asyncio.to_thread(clock.run_until_complete, campaign.run())
+    assert timeouts == pytest.approx([0.5] * 3)
+
+
+async def test_anyio_lets_shielded_cleanup_finish(client: Client) -> None:
+    """As in a ``lead`` block, it keeps interrupting the cleanup that is not shielded."""
+
+    async def lead(term: Leadership) -> None:
+        try:
+            tasks.cancel_scope.cancel()
+            await anyio.sleep_forever()
+        finally:
+            with anyio.CancelScope(shield=True):
+                await client.kv.put(client.namespace, "clean", guard=term)
+                finished.append(term.held)
+            await anyio.sleep_forever()
+
+    finished: list[bool] = []
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(client.elections.run, "a", lead)
+    assert finished == [True]
+    assert (await client.elections.get("a")).leader is None
+
+
+async def test_a_second_cancellation_interrupts_the_cleanup(client: Client) -> None:
+    stages: asyncio.Queue[None] = asyncio.Queue()
+
+    async def lead(term: Leadership) -> None:
+        try:
+            stages.put_nowait(None)
+            await asyncio.Event().wait()
+        finally:
+            stages.put_nowait(None)
+            await asyncio.Event().wait()
+
+    running = asyncio.create_task(client.elections.run("a", lead))
+    for _ in range(2):
+        await stages.get()
+        running.cancel()
+    await asyncio.wait([running])
+    assert running.cancelled()
+
+
+@pytest.mark.parametrize("function", [time.sleep, lambda: None])
+async def test_a_blocking_leader_is_not_sent_to_a_thread(client: Client, function: Any) -> None:
+    """That thread would outlive its term."""
+    with pytest.raises(InvalidRequest) as raised:
+        await client.elections.run("a", function)
+    assert "to_thread" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("function", "gets_term", "warns"),
+    [
+        (lambda term=None: term, True, False),
+        (lambda anything: anything, True, False),
+        (lambda paused=False: paused, False, False),
+        (lambda config=None: config, True, True),
+        (lambda *args: args[0], True, True),
+    ],
+)
+def test_an_optional_parameter_gets_the_term_only_if_it_may_be_meant_for_it(
+    sync_client: sync.Client,
+    caplog: pytest.LogCaptureFixture,
+    function: Any,
+    gets_term: bool,
+    warns: bool,
+) -> None:
+    assert isinstance(sync_client.elections.run("a", function), sync.Leadership) == gets_term
+    assert any(each.levelno == logging.WARNING for each in caplog.records) == warns
+
+
+async def test_a_term_that_closing_prevents_causes_no_warning(client: Client) -> None:
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        client._link.closing = True  # As while `close` waits for the sessions to end.
+        with contextlib.suppress(ClientClosed):
+            await client.elections.run("a", value_of)
+        gc.collect()
+    assert not [each for each in caught if each.category is RuntimeWarning]
+
+
+def test_a_holder_is_named_after_its_thread(sync_client: sync.Client) -> None:
+    with ThreadPoolExecutor(1, thread_name_prefix="billing") as pool:
+        owner = pool.submit(sync_client.elections.run, "a", lambda term: term.owner).result()
+    assert owner.startswith("billing_0#")
+
+
+def test_a_forked_child_of_a_leader_has_no_signal_handler(sync_client: sync.Client) -> None:
+    """A handler would keep `Process.terminate` from ending a long call into C code."""
+
+    def lead() -> int | None:
+        assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+        child = multiprocessing.get_context("fork").Process(
+            target=lambda: sys.exit(signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
+        )
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            child.start()
+        child.join()
+        return child.exitcode
+
+    assert sync_client.elections.run("a", lead) == 0
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+def test_a_thread_is_not_blamed_while_it_waits_for_the_cluster(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A second thread, which does ignore its loss, shows that the time for a report has passed."""
+    monkeypatch.setattr(cancel_on_loss, "CLEANUP_SECONDS", 0.2)
+    is_over = threading.Event()
+
+    def hold(name: str, wait: Any) -> None:
+        with contextlib.suppress(CoordinatorError), client.elections.lead(name, ttl=2) as term:
+            entered.wait()
+            stopped.wait()
+            wait(term)
+
+    entered, stopped = threading.Barrier(3), threading.Event()
+    with (
+        CoordinatorProcess(tmp_path / "data") as member,
+        ThreadPoolExecutor(2) as pool,
+        sync.Client(member.url, timeout=None) as client,
+    ):
+        pool.submit(hold, "waiting", lambda term: client.kv.put("a", "b", guard=term))
+        pool.submit(hold, "ignoring", lambda term: is_over.wait())
+        entered.wait()
+        member.kill()
+        stopped.set()
+        try:
+            block_until("the report", lambda: "still running" in caplog.text)
+            client.close()
+        finally:
+            is_over.set()
+    reports = [each.message for each in caplog.records if "still running" in each.message]
+    assert ["'ignoring'" in report for report in reports] == [True]
 
 
 async def test_a_leader_only_function_that_returns_is_reported(

@@ -5,10 +5,10 @@ import { process, type Process } from "./format";
 type Party = Process & { owner: string };
 
 /**
- * The owners that the SDKs generate: `Task-16#7` for a Python task without a name, and a random ID in TypeScript.
- * Any other owner, such as `build#7`, may have been chosen by the user.
+ * The owners that the SDKs generate: `Task-16#7` or `Thread-2#7` for a Python task or thread without a name, and a
+ * random ID in TypeScript. Any other owner, such as `build#7`, may have been chosen by the user.
  */
-const GENERATED = /^((Task-\d+|task)#\d+|[0-9a-f]{16})$/;
+const GENERATED = /^((Task-\d+|task|MainThread|Thread-\d+|ThreadPoolExecutor-[\d_]+|AnyIO worker thread|thread)#\d+|[0-9a-f]{16})$/;
 
 function hasProcess({ application, host, pid }: Party): boolean {
   return Boolean(application || host || pid);

@@ -1,0 +1,163 @@
+"""The table's row for SIGTERM: what ends a term of `Elections.run`; this process is the judge."""
+
+from __future__ import annotations
+
+import random
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from coordinator_sdk import sync
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.support.waiting import block_until
+
+pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
+
+PROGRAM = Path(__file__).with_name("leader.py")
+CLIENTS = ["async", "sync", "thread"]
+VARIANT = [pytest.mark.slow, pytest.mark.nightly, pytest.mark.variant, pytest.mark.timeout(1800)]
+
+
+class Candidate(subprocess.Popen[str]):
+    """A running `leader.py`."""
+
+    def wait_for(self, event: str) -> float:
+        """Skip to the next report of an event, and return its time."""
+        assert self.stdout is not None
+        for line in self.stdout:
+            if line.split()[0] == event:
+                return float(line.split()[1])
+        raise AssertionError(f"the program has ended before {event!r}")
+
+    def remaining_events(self) -> dict[str, float]:
+        """Wait for its end, and return the last time of each event that has not been read."""
+        assert self.stdout is not None
+        events = {event: float(moment) for event, moment in map(str.split, self.stdout)}
+        self.wait()
+        return events
+
+
+@contextmanager
+def candidate(url: str, client: str, way: str = "plain") -> Iterator[Candidate]:
+    command = [sys.executable, str(PROGRAM), url, "a", client, way]
+    with Candidate(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
+        try:
+            program.wait_for("ready")
+            yield program
+        finally:
+            program.kill()
+
+
+@pytest.fixture
+def url(tmp_path: Path) -> Iterator[str]:
+    with CoordinatorProcess(tmp_path / "data") as member:
+        yield member.url
+
+
+@pytest.fixture
+def judge(url: str) -> Iterator[sync.Client]:
+    with sync.Client(url) as client:
+        yield client
+
+
+def terminate_leader(judge: sync.Client, leader: Candidate) -> dict[str, float]:
+    """Succeed a leader, check that it had stopped by then, and return its last events."""
+    with ThreadPoolExecutor(1) as pool:
+        successor = pool.submit(judge.elections.run, "a", time.monotonic, timeout=60)
+        block_until("the candidacy", lambda: judge.elections.get("a").waiting)
+        leader.terminate()
+        events = leader.remaining_events()
+        assert max(events.values()) < successor.result()
+    assert leader.returncode == -signal.SIGTERM
+    assert "returned" not in events
+    return events
+
+
+@pytest.mark.parametrize(
+    ("client", "way"),
+    [*((client, "plain") for client in CLIENTS), ("async", "asleep"), ("sync", "asleep")],
+)
+def test_a_leader_cleans_up_and_then_resigns(
+    url: str, judge: sync.Client, client: str, way: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with candidate(url, client, way) as leader:
+        leader.wait_for("step")
+        assert "cleaned" in terminate_leader(judge, leader)
+    assert "Traceback" not in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_candidate_withdraws(url: str, judge: sync.Client, client: str) -> None:
+    with judge.elections.lead("a"), candidate(url, client) as waiting:
+        block_until("the candidacy", lambda: judge.elections.get("a").waiting)
+        waiting.terminate()
+        assert (waiting.remaining_events(), waiting.returncode) == ({}, -signal.SIGTERM)
+        block_until("the withdrawal", lambda: not judge.elections.get("a").waiting)
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_function_that_does_not_stop_keeps_its_term(
+    url: str, judge: sync.Client, client: str
+) -> None:
+    """A successor would otherwise run beside it until the process has ended."""
+    with candidate(url, client, "stubborn") as leader:
+        block_until("the term", lambda: judge.elections.get("a").leader)
+        leader.wait_for("step")
+        leader.terminate()
+        leader.remaining_events()
+        assert leader.returncode == -signal.SIGTERM
+        assert judge.elections.get("a").leader is not None
+
+
+@pytest.mark.parametrize("client", ["async", "sync"])
+def test_a_programs_own_handler_decides(url: str, judge: sync.Client, client: str) -> None:
+    with candidate(url, client, "handler") as leader:
+        leader.wait_for("step")
+        token = judge.elections.get("a").leader.token
+        leader.terminate()
+        leader.wait_for("signaled")
+        for _ in range(50):
+            leader.wait_for("step")
+        assert judge.elections.get("a").leader.token == token
+
+
+def test_the_workers_of_a_leader_finish_first(url: str, judge: sync.Client) -> None:
+    judge.topics.publish("a", "x")
+    with candidate(url, "async", "consumer") as leader:
+        leader.wait_for("step")
+        leader.terminate()
+        for _ in range(50):  # A leader that was canceled at once would resign meanwhile.
+            judge.kv.put("turn", "x")
+        print(file=leader.stdin, flush=True)
+        assert "handled" in leader.remaining_events()
+        assert leader.returncode == -signal.SIGTERM
+        block_until("the resignation", lambda: judge.elections.get("a").leader is None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("terminations", [6, pytest.param(200, marks=VARIANT)])
+def test_no_two_leaders_work_at_once(url: str, judge: sync.Client, terminations: int) -> None:
+    """The signal also hits processes that are just being elected, or starting their function."""
+    seed = random.randrange(2**32)
+    moments = random.Random(seed)
+    for number in range(terminations):
+        with ThreadPoolExecutor(2) as pool:
+            term = judge.elections.lead("a", timeout=60).campaign()
+            with candidate(url, CLIENTS[number % len(CLIENTS)]) as leader:
+                block_until("the candidacy", lambda: judge.elections.get("a").waiting)
+                successor = pool.submit(judge.elections.run, "a", time.monotonic, timeout=60)
+                block_until("the successor", lambda: judge.elections.get("a").waiting == 2)
+                pool.submit(term.resign)
+                time.sleep(moments.choice([0.005, 0.02, 0.1]) * moments.random())
+                leader.terminate()
+                events = leader.remaining_events()
+            assert max(events.values(), default=0) < successor.result(), seed
+            assert leader.returncode == -signal.SIGTERM, seed
+            assert set(events) in (set(), {"cleaned"}, {"step", "cleaned"}), seed
