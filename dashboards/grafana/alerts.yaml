@@ -189,6 +189,15 @@ groups:
           description: "The session of the last instance or candidate expired, and no other has replaced it."
           action: "Run `coordctl doctor` to find the process, and restart it."
           page: howto/alerts.md#coordinatorlastprocesslost
+      - alert: CoordinatorLeadersFail
+        expr: max by (job) (coordinator_elections_failing) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leaders of {{ $value }} elections keep failing"
+          description: "The function that a leader runs has raised an error several times in a row."
+          action: "Run `coordctl doctor` to find the process, and look for the error in its log."
+          page: howto/alerts.md#coordinatorleadersfail
       - alert: CoordinatorLongWait
         expr: max by (job, domain) (coordinator_waiter_oldest_seconds{domain=~"locks|semaphores|limits"}) > 600 or max by (job, domain) (coordinator_holder_stuck_seconds) > 600
         labels: {severity: warning}

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import os
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
@@ -14,6 +17,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import EmbeddedCoordinator, embedded
 from tests.dashboard.browser import Tab, tab_of
 from tests.dashboard.contents import wait_in_line
+from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
@@ -231,3 +235,26 @@ def test_a_suggested_command_can_be_copied(tab: Tab, has_clipboard_api: bool) ->
     field = tab.content.get_by_label("Filter elections")
     field.press("ControlOrMeta+v")
     expect(field).to_have_value(re.compile(r"^coordctl elect example-\w+ host-1$"))
+
+
+def test_an_election_whose_leaders_keep_failing_stays_listed(
+    tab: Tab, client: Client, server: EmbeddedCoordinator
+) -> None:
+    ctl = Ctl(server.url)
+    with ThreadPoolExecutor(1) as pool, Client(server.url) as candidate:
+        pool.submit(candidate.elections.run, "billing", lambda: 1 / 0)
+        block_until("the finding", client.cluster.findings)
+    metrics = httpx.get(f"{server.url}/metrics", trust_env=False).text
+    assert re.search(r"^coordinator_elections_failing 1", metrics, re.MULTILINE)
+    assert "billing" in ctl("election", "ls").stdout
+    assert "billing" not in ctl("election", "ls", "other").stdout
+    assert json.loads(ctl("election", "ls", "-w", "json").stdout) == []
+    tab.open()
+    issue = tab.content.locator("[data-finding='election_failing']")
+    expect(issue).to_contain_text(str(os.getpid()))
+    expect(tab.content.get_by_role("region", name="Leaders")).to_contain_text("billing")
+    assert tab.violations() == []
+    tab.go("elections")
+    expect(tab.content.locator("tbody tr")).to_contain_text(["billing"])
+    wait_for_findings(server, client, 0)
+    expect(tab.content.locator("tbody tr")).to_have_count(0)

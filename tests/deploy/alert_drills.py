@@ -61,6 +61,14 @@ def crashed_leader(scene: Scene) -> Iterator[GoOn]:
 
 
 @contextmanager
+def failing_leader(scene: Scene) -> Iterator[GoOn]:
+    """The function of an election's only candidate raises in every term."""
+    with ThreadPoolExecutor(1) as pool, Client(*scene.cluster.urls) as candidate:
+        pool.submit(candidate.elections.run, "broken", lambda: 1 / 0)
+        yield nothing
+
+
+@contextmanager
 def stuck_lock(scene: Scene) -> Iterator[GoOn]:
     """Somebody waits for a lock that is never released."""
 
@@ -373,6 +381,7 @@ class Drill:
 DRILLS: Final = {
     "CoordinatorServiceUnserved": Drill(critical_instance),
     "CoordinatorLastProcessLost": Drill(crashed_leader),
+    "CoordinatorLeadersFail": Drill(failing_leader),
     "CoordinatorLongWait": Drill(stuck_lock),
     "CoordinatorSubscriberBehind": Drill(hanging_subscriber),
     "CoordinatorConsumersBehind": Drill(deserted_group),

@@ -74,6 +74,7 @@ HEALTHY = {
     series("coordinator_over_share_total", what="streams"): "3x30",
     series("coordinator_services_unavailable"): "0x30",
     series("coordinator_objects_vanished", domain="elections"): "0x30",
+    series("coordinator_elections_failing"): "0x30",
     series("coordinator_waiter_oldest_seconds", domain="locks"): "20x30",
     series("coordinator_waiter_oldest_seconds", domain="elections"): "0+60x30",
     series("coordinator_subscription_lag_seconds"): "2x30",
@@ -126,6 +127,7 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorLastProcessLost": {
         series("coordinator_objects_vanished", domain="elections"): "1x30"
     },
+    "CoordinatorLeadersFail": {series("coordinator_elections_failing"): "1x30"},
     "CoordinatorLongWait": {series("coordinator_waiter_oldest_seconds", domain="locks"): "0+60x30"},
     "CoordinatorSubscriberBehind": {series("coordinator_subscription_lag_seconds"): "0+60x30"},
     "CoordinatorConsumersBehind": {series("coordinator_consumer_oldest_seconds"): "0+60x30"},

@@ -6,7 +6,7 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from coordinator.state.grants.grant_records import Holder
+    from coordinator.state.grants.grant_records import Holder, Waiter
 
 _UNITS: Final = ((86_400, "days"), (3_600, "h"), (60, "min"), (1, "s"))
 QUOTED_MAX: Final = 160
@@ -46,7 +46,7 @@ def process(application: str, host: str, pid: int) -> str:
     return name + (f" on {host}" if host else "") + (f" (pid {pid})" if pid else "")
 
 
-def who(holder: Holder) -> str:
+def who(holder: Holder | Waiter) -> str:
     """Describe a holder by its application, host, process and owner."""
     if not holder.application:
         return holder.owner

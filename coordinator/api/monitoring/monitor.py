@@ -145,6 +145,11 @@ class Monitor:
             ),
             ("domain",),
         )
+        metrics.gauge(
+            "coordinator_elections_failing",
+            "Elections whose leaders keep failing.",
+            lambda: sum(scan.count("election_failing") for scan in self._scans),
+        )
         node.on_tick.append(self._tick)
         node.on_changes = self._on_changes
 

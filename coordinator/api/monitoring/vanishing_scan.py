@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 RECOVERED_MAX: Final = 1000
 """Most departures of a namespace that are read from the history."""
 REMEMBERED_MAX: Final = 20_000
-"""Most losses of one domain; the oldest are forgotten first."""
+"""Most vanished objects of one domain; the oldest are forgotten first."""
 SEARCHED_MAX: Final = 2000
-"""Most losses that one request examines, since its caller may be allowed to read none of them."""
+"""Most of them that one request examines, since its caller may be allowed to read none of them."""
 
 
-class Loss(NamedTuple):
+class Vanishing(NamedTuple):
     """The expiry of an object's last record, which ``last`` describes."""
 
     last: str
@@ -58,7 +58,7 @@ class VanishingScan(ObjectScan):
     vanished_kind: str
 
     def __init__(self, node: Node) -> None:
-        self._losses = OrderedDict[Name, Loss]()
+        self._vanishings = OrderedDict[Name, Vanishing]()
         self._record_kind = systemkey.kind_of(systemkey.pack("", *self.records, ""))
         self._recovery: asyncio.Task[None] | None = None
         self._has_missed_changes = True
@@ -71,23 +71,23 @@ class VanishingScan(ObjectScan):
         """Describe an expired record to the object's readers; None if its end is no problem."""
         raise NotImplementedError
 
-    def reportable_loss(self, name: Name) -> Loss | None:
-        """Return the loss of an object, if it is recent and has lasted longer than a restart."""
-        loss = self._losses.get(name)
-        if loss is not None and self._is_over(name, loss):
-            del self._losses[name]
+    def reportable_vanishing(self, name: Name) -> Vanishing | None:
+        """Return how an object vanished, if that is recent and has outlasted a restart."""
+        vanishing = self._vanishings.get(name)
+        if vanishing is not None and self._is_over(name, vanishing):
+            del self._vanishings[name]
             return None
-        if loss is None or self.now_ms - loss.since_ms >= RECENT_MS:
+        if vanishing is None or self.now_ms - vanishing.since_ms >= RECENT_MS:
             return None
         self.watch(*name)
-        return loss if self.now_ms - loss.since_ms >= UNAVAILABLE_MS else None
+        return vanishing if self.now_ms - vanishing.since_ms >= UNAVAILABLE_MS else None
 
     # ------------------------------------------------------------- for the monitor
 
     def observe(self, operation: str, events: Events) -> None:
         """Remember the objects that an expiry has emptied, and forget those that have returned."""
         self._has_missed_changes |= len(events) > CHANGES_MAX
-        if operation != EXPIRY and not self._losses:
+        if operation != EXPIRY and not self._vanishings:
             return
         expired: dict[Name, KeyValue] = {}
         for space, event in events[:CHANGES_MAX]:
@@ -95,59 +95,59 @@ class VanishingScan(ObjectScan):
                 continue
             parts = systemkey.unpack(event.kv.key)
             name = str(parts[0]), str(parts[3])
-            self._losses.pop(name, None)
+            self._vanishings.pop(name, None)
             if operation == EXPIRY and event.prev_kv is not None and not event.kv.version:
                 expired[name] = event.prev_kv
         for name, record in expired.items():
             if (last := self.describe_last(record.value)) is not None:
                 process = process_of(self.node, record.lease)
                 when = self.node.machine.clock_ms, self.node.revision
-                self._remember(name, Loss(last, *when, process))
+                self._remember(name, Vanishing(last, *when, process))
 
     def step(self) -> None:
-        """Do a slice of the work; after missed changes, also look for losses in the history."""
+        """Do a slice of the work; after missed changes, also search the history for expiries."""
         if self._has_missed_changes and (self._recovery is None or self._recovery.done()):
             self._has_missed_changes = False
             if self.node.keyspace.stores[SYSTEM].deleted_keys:
                 self._recovery = asyncio.create_task(self._recover())
-        while self._losses and not self._is_listed(next(iter(self._losses.values()))):
-            self._losses.popitem(last=False)
+        while self._vanishings and not self._is_listed(next(iter(self._vanishings.values()))):
+            self._vanishings.popitem(last=False)
         super().step()
 
     def vanished(self, may_read: Callable[[str, str, str], bool]) -> Iterator[VanishedObject]:
         """Yield the vanished objects whose domain, namespace and name pass a test.
 
-        The namespaces take turns, so that none displaces another. Each begins with its latest loss.
+        The namespaces take turns, so that none displaces another. Each begins with its latest.
         """
         by_namespace = defaultdict[str, list[Name]](list)
-        for name in reversed(self._losses):
+        for name in reversed(self._vanishings):
             by_namespace[name[0]].append(name)
         for name in islice(in_rotation(by_namespace.values()), SEARCHED_MAX):
-            loss = self._losses[name]
-            is_visible = may_read(self.domain, *name) and self._is_listed(loss)
-            if is_visible and not self._is_over(name, loss):
-                yield VanishedObject(self.domain, *name, loss.last, loss.since_ms)
+            vanishing = self._vanishings[name]
+            is_visible = may_read(self.domain, *name) and self._is_listed(vanishing)
+            if is_visible and not self._is_over(name, vanishing):
+                yield VanishedObject(self.domain, *name, vanishing.last, vanishing.since_ms)
 
-    # ------------------------------------------------------------- losses
+    # ------------------------------------------------------------- vanished objects
 
-    def _is_over(self, name: Name, loss: Loss) -> bool:
+    def _is_over(self, name: Name, vanishing: Vanishing) -> bool:
         """Return whether an object has returned, or its namespace has since been removed."""
         removals = self.node.keyspace.stores[SYSTEM].history.get(removal_key(name[0]))
-        if removals and removals[-1].mod_revision > loss.revision:
+        if removals and removals[-1].mod_revision > vanishing.revision:
             return True
         keys = systemkey.children(name[0], *self.records, name[1])
         return bool(self.view.scan(*keys, limit=1))
 
-    def _is_listed(self, loss: Loss) -> bool:
-        return self.now_ms - loss.since_ms < LISTED_MS
+    def _is_listed(self, vanishing: Vanishing) -> bool:
+        return self.now_ms - vanishing.since_ms < LISTED_MS
 
-    def _remember(self, name: Name, loss: Loss) -> None:
-        if self._is_over(name, loss):
+    def _remember(self, name: Name, vanishing: Vanishing) -> None:
+        if self._is_over(name, vanishing):
             return
-        self._losses[name] = loss
+        self._vanishings[name] = vanishing
         self.watch(*name)
-        if len(self._losses) > REMEMBERED_MAX:
-            self._losses.popitem(last=False)
+        if len(self._vanishings) > REMEMBERED_MAX:
+            self._vanishings.popitem(last=False)
 
     def _on_missed_changes(self) -> None:
         self._has_missed_changes = True
@@ -168,12 +168,12 @@ class VanishingScan(ObjectScan):
         keys = systemkey.children(namespace, *self.records)
         for each in reversed(await departures(self.node, keys, RECOVERED_MAX)):
             name = namespace, each.name
-            if name in self._losses and self._losses[name].since_ms >= each.time_ms:
+            if name in self._vanishings and self._vanishings[name].since_ms >= each.time_ms:
                 continue
-            self._losses.pop(name, None)
+            self._vanishings.pop(name, None)
             if each.operation == EXPIRY and (last := self.describe_last(each.value)) is not None:
                 process = await past_process_of(self.node, each.session)
-                self._remember(name, Loss(last, each.time_ms, each.revision, process))
+                self._remember(name, Vanishing(last, each.time_ms, each.revision, process))
 
 
 def vanished_resolution(noun: str, missing: str) -> Resolution:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from coordinator.cli import output
+from coordinator.cli import output, tables
 from coordinator.cli.child import loss_flags
 from coordinator.cli.command import CommandSet, Context, reads, split_at_dashes
 from coordinator.cli.domains import holding, listing, recipe, waits
 from coordinator.cli.keys import kv
 from coordinator.cli.usage import check_count, conflict
 from coordinator.cli.values import seconds
+from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.elections import ElectionLeader
 
 DEFAULT_TTL = 10.0
+TITLES = ("ELECTION", "TOKEN", "LEADER", "SINCE", "WAITING", "VALUE")
 GUESSES = {
     "help": "For help, run `coordctl elect --help`",
     **dict.fromkeys(("ls", "list"), "To list elections, run `coordctl election ls`"),
@@ -54,7 +56,7 @@ def add(command_set: CommandSet) -> None:
     )
     loss_flags(parser)
     group = command_set.group("election", "inspect leader elections")
-    summary = "list the elections that have a leader"
+    summary = "list the elections that have a leader, or whose leaders keep failing"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
     group.command("observe", observe, "<name>", "print the current leader, then every new leader")
     reads(group.command("show", show, "<name>", "show the leader and the candidates, in order"))
@@ -145,6 +147,28 @@ async def observe(context: Context) -> None:
         await listen(context, client, name)
 
 
+async def ls(context: Context) -> None:
+    """List the elections; JSON and listings of the past have only those with a leader."""
+    prefix = "".join(context.arguments(0, 1))
+    async with context.client() as client:
+        elections = await client.elections.list(prefix, **context.reading)
+        failing = set() if context.is_json or context.revision else await _failing(client, prefix)
+    leaderless = failing - {election.name for election in elections}
+    rows = [(name, 0, "none (leaders keep failing)", "-", 0, "") for name in sorted(leaderless)]
+    tables.show(context, TITLES, [*rows, *map(_row, elections)], elections)
+
+
+async def _failing(client: Client, prefix: str) -> set[str]:
+    """Return the elections whose leaders keep failing, as far as the user may know."""
+    try:
+        findings = await client.cluster.findings()
+    except CoordinatorError:
+        return set()
+    place = "election_failing", client.namespace
+    names = {each.name for each in findings if (each.kind, each.namespace) == place}
+    return {name for name in names if name and name.startswith(prefix)}
+
+
 def _row(election: ElectionInfo) -> tuple[object, ...]:
     return holding.row(election, election.leader, _value(election.leader))
 
@@ -167,5 +191,4 @@ def _value(leader: ElectionLeader | None) -> str:
     return output.decoded(leader.value) if leader else ""
 
 
-ls = listing.ls("elections", ("ELECTION", "TOKEN", "LEADER", "SINCE", "WAITING", "VALUE"), _row)
 show = listing.show("elections", lines)

@@ -6,13 +6,14 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.monitoring import crash_loops
+from coordinator.api.monitoring.crash_loops import STABLE_MS
 from coordinator.api.monitoring.domain_events import CHANGES_MAX, EXPIRY, resolved
 from coordinator.api.monitoring.formatting import because, coordctl, counted, in_namespace, span
 from coordinator.api.monitoring.processes import process_of
 from coordinator.api.monitoring.thresholds import UNAVAILABLE_MS
 from coordinator.api.monitoring.vanishing_scan import VanishingScan, vanished_resolution
-from coordinator.domains.services import crash_loops, model
-from coordinator.domains.services.crash_loops import STABLE_MS
+from coordinator.domains.services import model
 from coordinator.domains.services.model import DEFAULT_STATUSES
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
@@ -104,8 +105,10 @@ class ServiceScan(VanishingScan):
     def _record_exit(self, instance: Instance, exit: crash_loops.Exit) -> None:
         if instance.session and instance.status not in _ON_PURPOSE:
             process = process_of(self.node, instance.session)
-            self._crash_loops.record(instance, exit, self.node.machine.clock_ms, process)
-            self.watch(instance.namespace, instance.service)
+            service = instance.namespace, instance.service
+            times = instance.registered_ms, self.node.machine.clock_ms
+            self._crash_loops.record(service, instance.instance, exit, *times, process)
+            self.watch(*service)
 
     def _record_failure(self, instance: Instance, now_ms: int, reason: str) -> None:
         of_service = self._failures.setdefault((instance.namespace, instance.service), {})
@@ -185,18 +188,18 @@ class ServiceScan(VanishingScan):
         )
 
     def _vanished(self, service: Name) -> ClusterFinding | None:
-        if (loss := self.reportable_loss(service)) is None:
+        if (vanishing := self.reportable_vanishing(service)) is None:
             return None
         return self.finding(
             VANISHED,
             service,
-            loss.since_ms,
+            vanishing.since_ms,
             f"Service {_named(service)} has no instances left. The session of its last instance, "
-            f"{loss.last}, expired",
+            f"{vanishing.last}, expired",
             "The process has crashed, is hung, or cannot reach the cluster. Restart it, and check "
             "that it registers",
             coordctl("service show", *service),
-            loss.process,
+            vanishing.process,
         )
 
     def _check_stability(self, service: Name) -> Steps[ClusterFinding | None]:

@@ -30,6 +30,7 @@ from ..errors import (
     SessionLost,
     WouldDeadlock,
 )
+from ..protocol.tickets import _TICKET_AFTER_FAILURE
 from ..sessions import Session
 from .grants import may_ask_again
 
@@ -87,6 +88,8 @@ class Campaign:
         self._is_unattended = is_unattended
         self._elected_at: float | None = None
         """When the current attempt began to lead."""
+        self._has_failed = False
+        """Whether the function failed in the previous attempt."""
         self._is_finished = False
         self._result: Any = None
         self._task: asyncio.Task[Any] | None = None
@@ -104,7 +107,7 @@ class Campaign:
         """Run an asynchronous function until it finishes, and return its result."""
         while True:
             term = self._new_term()
-            term._creation_site = None  # It is never entered if the client closes first.
+            self._prepare(term)
             error = await self._in_task(self._lead_once(term), term.name)
             if self.workers.is_terminating:
                 self._report_failed_stop(term, error)
@@ -123,7 +126,7 @@ class Campaign:
         while True:
             term, error = self._new_term(), None
             inner = unwrap(term)
-            inner._creation_site = None
+            self._prepare(inner)
             try:
                 with term:
                     try:
@@ -149,6 +152,11 @@ class Campaign:
 
     def _new_term(self) -> Any:
         return self._lead(timeout=seconds_until(self._deadline))
+
+    def _prepare(self, term: Replaceable) -> None:
+        term._creation_site = None  # It is never entered if the client closes first.
+        if self._has_failed:
+            term._ticket_prefix, self._has_failed = _TICKET_AFTER_FAILURE, False
 
     def _begin_function(self, term: Replaceable) -> bool:
         """Record the start of a term, and return whether its function may run."""
@@ -302,6 +310,7 @@ class Campaign:
         is_unsuitable = isinstance(error, InvalidRequest) and error.details.get("field") == "work"
         if is_unsuitable and not self._is_unattended:
             raise error
+        self._has_failed = True
         return self._report_failure(term.name, error)
 
     def _report_failure(self, name: str, error: BaseException) -> float:

@@ -215,6 +215,7 @@ class Grant(Held, WarnsIfUnused):
     # Most grants never change these. CPython is slower with objects of 30 or more attributes.
     _owner_prefix = ""
     """Prefix of the generated owner name; the name of the task or thread if empty."""
+    _ticket_prefix = _SDK_TICKET
     _leave_request: LeaveRequest | None = None
     _health: HealthCheck | None = None
     """The health check that the holder must keep passing."""
@@ -511,7 +512,7 @@ class Grant(Held, WarnsIfUnused):
         if self._leave_request is not None:
             self._leave_request.take("")
         self._token = self._position = 0
-        self._ticket = f"{_SDK_TICKET}{generator.getrandbits(64):016x}"
+        self._ticket = f"{self._ticket_prefix}{generator.getrandbits(64):016x}"
 
     async def _enqueue(self, deadline: float | None) -> tuple[Session, TicketState]:
         """Join the queue with a live session, and wait for the outcome."""

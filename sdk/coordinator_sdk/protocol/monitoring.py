@@ -38,10 +38,10 @@ class ClusterFinding(Struct, array_like=True):
         kind: For the cluster: ``no_leader``, ``not_serving``, ``slow_disk``, ``member_lost``,
             ``no_space``, ``corrupt``, ``client_flood`` or ``task_failed``.
             For applications: ``service_unavailable``, ``service_vanished``,
-            ``instance_flapping``, ``election_vanished``, ``lock_stuck``, ``subscriber_stuck``,
-            ``consumer_stalled``, ``backlog_growing``, ``dead_letters``, ``schedule_failing``,
-            ``schedule_missed``, ``schedule_skipped``, ``namespace_near_quota`` or
-            ``prefix_near_quota``.
+            ``instance_flapping``, ``election_vanished``, ``election_failing``, ``lock_stuck``,
+            ``subscriber_stuck``, ``consumer_stalled``, ``backlog_growing``, ``dead_letters``,
+            ``schedule_failing``, ``schedule_missed``, ``schedule_skipped``,
+            ``namespace_near_quota`` or ``prefix_near_quota``.
         level: ``bad`` or ``warning``.
         found: What is wrong, in a sentence.
         advice: What to do about it.

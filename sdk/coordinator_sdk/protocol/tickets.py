@@ -22,6 +22,8 @@ _SESSION_ENDED = "the session has ended"
 """The ``reason`` of a ticket that ended with its session; clients match this text."""
 _SDK_TICKET = "sdk-"
 """Begins the tickets of clients that retry by request id; their end needs no record."""
+_TICKET_AFTER_FAILURE = f"{_SDK_TICKET}failed-"
+"""Begins the ticket of a candidate whose previous term has failed; members report repetitions."""
 HOLDS_MAX = 32
 """The most grants that a request can list in ``holds``."""
 HELD_KINDS = ("locks", "semaphores", "elections")

@@ -96,6 +96,7 @@ export class Elections {
     let deadline = now() + timeoutMs;
     let ticket: Ticket | undefined;
     let pauseMs = RESTART_MS;
+    let hasFailed = false;
 
     const ending = new AbortController();
     const abort = () => {
@@ -112,7 +113,8 @@ export class Elections {
         ticket = undefined;
         let wasInterrupted = false;
         try {
-          ticket = await this.#win(name, { ...options, signal, timeoutMs: Math.max(0, deadline - now()) });
+          ticket = await this.#win(name, { ...options, signal, timeoutMs: Math.max(0, deadline - now()) }, hasFailed);
+          hasFailed = false;
           const electedAt = now();
           const result = await this.#lead(ticket, async (leadership) => {
             ending.signal.throwIfAborted();
@@ -134,6 +136,7 @@ export class Elections {
             const isFinal = !(error instanceof CoordinatorError) || FINAL_CODES.includes(error.code);
             if (isFinal || now() >= deadline || session?.alive === false) throw error;
           }
+          hasFailed = !isExpected && ticket !== undefined;
           if (!isExpected) {
             warn(`leadership "${name}" failed, and will restart in ${pauseMs} ms: ${describe(error)}`);
             await sleep(pauseMs, ending.signal);
@@ -150,8 +153,8 @@ export class Elections {
     }
   }
 
-  #win(name: string, options: CampaignOptions): Promise<Ticket> {
-    return acquire(this.#context, "elections", name, toValue(options.value ?? ""), options);
+  #win(name: string, options: CampaignOptions, hasFailed = false): Promise<Ticket> {
+    return acquire(this.#context, "elections", name, toValue(options.value ?? ""), options, hasFailed);
   }
 
   #lead<T>(ticket: Ticket, callback: Callback<T>): Promise<T> {

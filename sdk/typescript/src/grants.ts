@@ -81,7 +81,7 @@ export class Ticket {
   /** Names both the ticket and its owner, so that every request is an owner of its own. */
   readonly #id = randomId();
   /** The prefix spares the cluster a record of its end, because retries have request ids. */
-  readonly #ticket = `sdk-${this.#id}`;
+  readonly #ticket: string;
   readonly #place: { namespace: string; name: string };
   readonly #controller = refreshingController(() => this.isHeld);
   readonly #deadline: number;
@@ -107,7 +107,9 @@ export class Ticket {
   #detach: () => void = ignore;
   #onEnd: () => void = ignore;
 
-  constructor(context: Context, kind: Kind, name: string, session: RenewedSession, deadline: number) {
+  constructor(context: Context, kind: Kind, name: string, session: RenewedSession, deadline: number, hasFailed = false) {
+    // Members report an election whose candidates keep returning with this mark.
+    this.#ticket = `sdk-${hasFailed ? "failed-" : ""}${this.#id}`;
     this.#deadline = deadline;
     this.#kind = kind;
     this.#session = session;

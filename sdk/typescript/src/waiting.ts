@@ -21,6 +21,7 @@ export async function acquire(
   name: string,
   extra: object,
   { signal, timeoutMs, ttlMs, session: own }: GrantOptions,
+  hasFailed = false,
 ): Promise<Ticket> {
   checkDuration("timeoutMs", timeoutMs);
   const given = checkSession(own);
@@ -50,7 +51,7 @@ export async function acquire(
         do session = given ?? (await sharedSession(context.sessions, ttlMs, wait.signal));
         while (!given && !session.alive); // It was retired before this request could use it.
         wait.signal.throwIfAborted();
-        ticket = new Ticket(context, kind, name, session, deadline);
+        ticket = new Ticket(context, kind, name, session, deadline, hasFailed);
         granted = ticket.acquire(extra, wait.signal);
       } finally {
         turn.end(); // From here on, the connection keeps the order.

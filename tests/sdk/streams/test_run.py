@@ -34,6 +34,7 @@ from coordinator_sdk._base.work import Work
 from coordinator_sdk._grants import campaigns, cancel_on_loss
 from coordinator_sdk._grants.handover import LeaveRequest
 from coordinator_sdk._parts import timeouts as sdk_timeouts
+from coordinator_sdk.protocol.tickets import _TICKET_AFTER_FAILURE
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
 from tests.sdk.streams.conftest import VARIANT
@@ -125,13 +126,18 @@ async def test_failures_are_logged_and_paced(
     monkeypatch.setattr(campaigns, "RESTART_SECONDS", 0.001)
     errors = [ValueError(), InvalidRequest(), LockLost(), ClientClosed()]
 
+    marks = []
+
     async def fail(term: Leadership) -> None:
+        ticket = (await client.elections.get("a")).leader.ticket
+        marks.append(ticket.startswith(_TICKET_AFTER_FAILURE))
         if errors:
             raise errors.pop()
 
     await client.elections.run("a", fail)
     pauses = [each.args[1] for each in caplog.records if each.levelno == logging.ERROR]
     assert pauses == [0.001, 0.002, 0.004, 0.008]
+    assert marks == [False, True, True, True, True]
 
 
 @pytest.mark.parametrize(

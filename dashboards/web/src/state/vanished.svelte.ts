@@ -31,12 +31,16 @@ export function withVanishedServices(live: ServiceSummary[]): Listed<ServiceSumm
   return [...lost, ...live.filter(({ service }) => !names.has(service))];
 }
 
-/** The same for elections. */
+/** The same for elections. One whose leaders keep failing is also listed between their terms. */
 export function withVanishedElections(live: ElectionInfo[]): Listed<ElectionInfo>[] {
   const empty = { namespace: place.namespace, leader: null, candidates: [], waiting: 0 };
   const lost = lossesOf("elections").map((loss) => ({ ...empty, name: loss.name, loss }));
   const names = new Set(lost.map(({ name }) => name));
-  return [...lost, ...live.filter(({ name }) => !names.has(name))];
+  const failing = (place.isPast ? [] : health.on("elections"))
+    .filter(({ kind, name }) => kind === "election_failing" && name && !names.has(name))
+    .map(({ name }) => live.find((election) => election.name === name) ?? { ...empty, name });
+  for (const { name } of failing) names.add(name);
+  return [...lost, ...failing, ...live.filter(({ name }) => !names.has(name))];
 }
 
 /**

@@ -10,6 +10,7 @@ const LABELS: Record<string, string> = {
   service_vanished: "Instances lost",
   instance_flapping: "Flapping",
   election_vanished: "Candidates lost",
+  election_failing: "Failing",
   consumer_stalled: "Stalled",
   backlog_growing: "Falling behind",
   dead_letters: "New dead letters",

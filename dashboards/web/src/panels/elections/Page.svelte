@@ -46,7 +46,7 @@
       value: leaderText,
       text: leaderText,
       cell: leadership,
-      note: ({ leader, loss }) => (leader ? ownerNote(leader) : `Last leader: ${loss?.last}`),
+      note: ({ leader, loss }) => (leader ? ownerNote(leader) : loss ? `Last leader: ${loss.last}` : ""),
     },
     { title: "Leading for", kind: "age", width: 110, value: ({ leader }) => leader?.since_ms, isOptional: true },
     { title: "Candidates", kind: "number", width: 110, value: ({ waiting }) => waiting, isOptional: true },

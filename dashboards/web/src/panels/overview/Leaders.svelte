@@ -1,4 +1,4 @@
-<!-- The leader of each election, after the elections that have lost theirs. -->
+<!-- The leader of each election, after the elections that have lost theirs, or whose leaders keep failing. -->
 <script lang="ts">
   import { count } from "../../lib/format";
   import { fullName } from "../../lib/holders";
@@ -28,9 +28,11 @@
     {#if loss}
       <Loss {loss} />
       <p class="small dim">Last leader: {loss.last}</p>
+    {:else if !leader}
+      <strong class="warn">Leaders keep failing</strong>
     {:else}
       {#if waiting}<span class="dim">{count(waiting)} waiting ·</span>{/if}
-      <span class="dim">led by</span> <span class="name">{leader && fullName(leader)}</span>
+      <span class="dim">led by</span> <span class="name">{fullName(leader)}</span>
     {/if}
   {/snippet}
 </Summary>

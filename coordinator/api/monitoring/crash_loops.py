@@ -1,6 +1,6 @@
-"""Recognize services whose instances keep exiting soon after they start.
+"""Recognize the services and elections whose processes keep failing soon after they start.
 
-Each new process may register under a new instance ID, so the exits are counted for the service.
+Each new process may have a new name, so the exits are counted for the service or the election.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from coordinator_sdk.protocol.monitoring import FindingProcess
 
 if TYPE_CHECKING:
     from coordinator.api.monitoring.object_scan import Name
-    from coordinator_sdk.protocol.services import Instance
 
 EXITS_MIN: Final = 3
 SPACING_MS: Final = 1000
@@ -54,44 +53,47 @@ class Loop:
 
 
 class CrashLoops:
-    """Follows the early exits of each service."""
+    """Follows the early exits of each service or election."""
 
     def __init__(self) -> None:
         self._loops: dict[Name, Loop] = {}
 
-    def __contains__(self, service: Name) -> bool:
-        return service in self._loops
+    def __contains__(self, name: Name) -> bool:
+        return name in self._loops
 
     def record(
-        self, instance: Instance, exit: Exit, now_ms: int, process: FindingProcess | None
+        self,
+        name: Name,
+        instance: str,
+        exit: Exit,
+        started_ms: int,
+        now_ms: int,
+        process: FindingProcess | None,
     ) -> None:
-        """Record that the process of an instance has ended."""
-        service, started_ms = (instance.namespace, instance.service), instance.registered_ms
-        loop = self._current(service, now_ms)
-        if loop is not None and (loop.instance, loop.exit) == (instance.instance, REPLACED):
+        """Record that an instance or a leader has ended."""
+        loop = self._current(name, now_ms)
+        if loop is not None and (loop.instance, loop.exit) == (instance, REPLACED):
             started_ms = max(started_ms, loop.last_ms)  # A replacement keeps the first time.
         is_early = now_ms - started_ms < exit.early_ms
         if loop is None:
             if is_early or exit is REPLACED:
-                self._loops[service] = Loop(now_ms, now_ms, instance.instance, exit, int(is_early))
+                self._loops[name] = Loop(now_ms, now_ms, instance, exit, int(is_early))
         elif (
             is_early
             and started_ms >= loop.last_ms - loop.exit.delay_ms
             and now_ms - loop.last_ms >= SPACING_MS
         ):
             first_ms = loop.first_ms if loop.count else now_ms
-            self._loops[service] = Loop(
-                first_ms, now_ms, instance.instance, exit, loop.count + 1, process
-            )
+            self._loops[name] = Loop(first_ms, now_ms, instance, exit, loop.count + 1, process)
 
-    def of(self, service: Name, now_ms: int) -> Loop | None:
-        """Return the crash loop that a service is in, if any."""
-        loop = self._current(service, now_ms)
+    def of(self, name: Name, now_ms: int) -> Loop | None:
+        """Return the crash loop that a service or an election is in, if any."""
+        loop = self._current(name, now_ms)
         return loop if loop is not None and loop.count >= EXITS_MIN else None
 
-    def _current(self, service: Name, now_ms: int) -> Loop | None:
-        loop = self._loops.get(service)
+    def _current(self, name: Name, now_ms: int) -> Loop | None:
+        loop = self._loops.get(name)
         if loop is not None and now_ms - loop.last_ms >= STABLE_MS:
-            del self._loops[service]
+            del self._loops[name]
             return None
         return loop
