@@ -2952,6 +2952,10 @@ class Elections:
         function raises, the process resigns, logs the error, and campaigns again after a pause
         that doubles from 1 s to 60 s.
 
+        On SIGTERM, unless the program handles that signal itself, `Leadership.check` raises, and a
+        function in the main thread is interrupted with `SystemExit`. Once the function has ended,
+        the process resigns and terminates.
+
         Args:
             name: Name of the election.
             function: Called with the `Leadership` of each term. It should return soon after

@@ -246,9 +246,9 @@ def test_an_election_whose_leaders_keep_failing_stays_listed(
         block_until("the finding", client.cluster.findings)
     metrics = httpx.get(f"{server.url}/metrics", trust_env=False).text
     assert re.search(r"^coordinator_elections_failing 1", metrics, re.MULTILINE)
-    assert "billing" in ctl("election", "ls").stdout
-    assert "billing" not in ctl("election", "ls", "other").stdout
-    assert json.loads(ctl("election", "ls", "-w", "json").stdout) == []
+    assert "billing" in ctl.ok("election", "ls")
+    assert "billing" not in ctl.ok("election", "ls", "other")
+    assert json.loads(ctl.ok("election", "ls", "-w", "json")) == []
     tab.open()
     issue = tab.content.locator("[data-finding='election_failing']")
     expect(issue).to_contain_text(str(os.getpid()))

@@ -17,6 +17,17 @@ test("run returns the callback's result, and resigns", async (t) => {
   assert.equal(await elections.leader(name), undefined);
 });
 
+test("only the candidacy after a failure is marked, for the cluster's finding", async (t) => {
+  const [{ elections, connection }, name] = [await open(t), unique()];
+  collectWarnings(t);
+  const marks: boolean[] = [];
+  await elections.run(name, async () => {
+    const { leader } = await connection.call("elections.get", { name });
+    if (marks.push(leader!.ticket.startsWith("sdk-failed-")) === 1) throw new Error("broken");
+  });
+  assert.deepEqual(marks, [false, true]);
+});
+
 test("a failed callback is reported and restarted after a growing pause, whatever its error", async (t) => {
   const [{ elections, topics }, warnings] = [await open(t), collectWarnings(t)];
   const attempts = [() => topics.publish("..", ""), () => AbortSignal.abort().throwIfAborted(), () => "done"];
