@@ -77,9 +77,9 @@ _state = _State()
 
 def _after_fork() -> None:
     """Forget the parent's workers, and let the signal end a leader's child at once."""
-    active = _state.active()
+    inherited = [each for ref in _state.watched if (each := ref()) is not None]
     _state.reset()
-    if active and not any(each.has_workers for each in active):
+    if inherited and not any(each.has_workers for each in inherited):
         update()
 
 

@@ -70,7 +70,7 @@ def judge(url: str) -> Iterator[sync.Client]:
 def terminate_leader(judge: sync.Client, leader: Candidate) -> dict[str, float]:
     """Succeed a leader, check that it had stopped by then, and return its last events."""
     with ThreadPoolExecutor(1) as pool:
-        successor = pool.submit(judge.elections.run, "a", time.monotonic, timeout=60)
+        successor = pool.submit(judge.elections.run, "a", lambda: time.monotonic(), timeout=60)
         block_until("the candidacy", lambda: judge.elections.get("a").waiting)
         leader.terminate()
         events = leader.remaining_events()
@@ -152,7 +152,9 @@ def test_no_two_leaders_work_at_once(url: str, judge: sync.Client, terminations:
             term = judge.elections.lead("a", timeout=60).campaign()
             with candidate(url, CLIENTS[number % len(CLIENTS)]) as leader:
                 block_until("the candidacy", lambda: judge.elections.get("a").waiting)
-                successor = pool.submit(judge.elections.run, "a", time.monotonic, timeout=60)
+                successor = pool.submit(
+                    judge.elections.run, "a", lambda: time.monotonic(), timeout=60
+                )
                 block_until("the successor", lambda: judge.elections.get("a").waiting == 2)
                 pool.submit(term.resign)
                 time.sleep(moments.choice([0.005, 0.02, 0.1]) * moments.random())
