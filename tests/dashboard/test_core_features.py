@@ -74,15 +74,15 @@ def test_a_holder_is_named_by_its_process(tab: Tab, client: Client) -> None:
         client.groups.join("ledger"),
     ):
         waiting = wait_in_line(client, "ledger", None)
-        assert client.locks.get("ledger").queue[0].owner.startswith("Task-")
+        assert client.locks.get("ledger").queue[0].owner.startswith("Thread-")
         tab.open()
         tab.shows(re.compile(f"held by {PROCESS}"), re.compile(f"led by {PROCESS}"))
         tab.shows("An operator released lock", f"(pid {os.getpid()})")
-        tab.lacks("Task-")
+        tab.lacks("Thread")
         for panel in ("locks", "elections", "waits"):
             tab.go(panel)
             tab.shows(re.compile(PROCESS))
-            tab.lacks("Task-")
+            tab.lacks("Thread")
         for panel, action in (
             ("locks", "Hand over…"),
             ("locks", "Release…"),
@@ -95,12 +95,12 @@ def test_a_holder_is_named_by_its_process(tab: Tab, client: Client) -> None:
             expect(tab.fact("history")).to_contain_text(re.compile(PROCESS))
             tab.content.get_by_role("button", name=action).click()
             expect(tab.page.get_by_role("dialog")).to_contain_text(re.compile(PROCESS))
-            expect(tab.page.locator("body")).not_to_contain_text("Task-")
+            expect(tab.page.locator("body")).not_to_contain_text("Thread")
             tab.page.keyboard.press("Escape")
         tab.page.keyboard.press("Control+k")
         tab.page.get_by_role("combobox", name="Command").fill("ledger")
         expect(tab.page.get_by_role("listbox")).to_contain_text(re.compile(f"held by {PROCESS}"))
-        expect(tab.page.get_by_role("listbox")).not_to_contain_text("Task-")
+        expect(tab.page.get_by_role("listbox")).not_to_contain_text("Thread")
     waiting.join(20)
 
 

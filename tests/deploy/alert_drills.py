@@ -379,9 +379,9 @@ class Drill:
 
 
 DRILLS: Final = {
+    "CoordinatorLeadersFail": Drill(failing_leader),  # First, because it takes 90 s to end.
     "CoordinatorServiceUnserved": Drill(critical_instance),
     "CoordinatorLastProcessLost": Drill(crashed_leader),
-    "CoordinatorLeadersFail": Drill(failing_leader),
     "CoordinatorLongWait": Drill(stuck_lock),
     "CoordinatorSubscriberBehind": Drill(hanging_subscriber),
     "CoordinatorConsumersBehind": Drill(deserted_group),

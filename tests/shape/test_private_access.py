@@ -95,7 +95,7 @@ INTERFACE = [
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
         "protocol._filters protocol._positions _read_by_record "
         "config._document_type config._unknown_fields web._run_channel _explain _utf8_of "
-        "_refusal_reason _SDK_TICKET _SESSION_ENDED _with_source",
+        "_refusal_reason _SDK_TICKET _SESSION_ENDED _TICKET_AFTER_FAILURE _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),
 ]

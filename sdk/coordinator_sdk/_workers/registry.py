@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import weakref
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from .._connection.clock import now
 from . import sigterm
@@ -16,13 +16,31 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
     from .._connection.connection import ClusterConnection
-    from .._grants.campaigns import Campaign
     from .worker import Worker
 
 DEFAULT_GRACE = 20.0
 """The default grace period in seconds; Kubernetes kills a process 30 s after SIGTERM."""
 
 _log = logging.getLogger("coordinator_sdk")
+
+
+class Campaign(Protocol):
+    """A running call of `Elections.run`; `_grants.campaigns` implements it."""
+
+    function_name: str
+
+    @property
+    def is_in_function(self) -> bool:
+        """Whether the function is running."""
+
+    def stop_waiting(self) -> None:
+        """Interrupt a pause or a candidacy."""
+
+    def stop_function(self) -> None:
+        """Make the function stop, without ending its term."""
+
+    def interrupt_main_thread(self) -> None:
+        """Raise from the signal handler, if the function is due to stop."""
 
 
 class Workers:

@@ -16,13 +16,13 @@ import pytest
 
 from coordinator_sdk import sync
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.support.marks import VARIANT
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 PROGRAM = Path(__file__).with_name("leader.py")
 CLIENTS = ["async", "sync", "thread"]
-VARIANT = [pytest.mark.slow, pytest.mark.nightly, pytest.mark.variant, pytest.mark.timeout(1800)]
 
 
 class Candidate(subprocess.Popen[str]):
@@ -142,7 +142,9 @@ def test_the_workers_of_a_leader_finish_first(url: str, judge: sync.Client) -> N
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("terminations", [6, pytest.param(200, marks=VARIANT)])
+@pytest.mark.parametrize(
+    "terminations", [6, pytest.param(200, marks=[*VARIANT, pytest.mark.timeout(900)])]
+)
 def test_no_two_leaders_work_at_once(url: str, judge: sync.Client, terminations: int) -> None:
     """The signal also hits processes that are just being elected, or starting their function."""
     seed = random.randrange(2**32)
