@@ -8,8 +8,10 @@ from dataclasses import dataclass
 import pytest
 
 from coordinator.domains import apis
-from coordinator_sdk import Client
+from coordinator_sdk import Client, ConnectFailed, PermissionDenied
+from coordinator_sdk._connection.connection import ClusterConnection
 from coordinator_sdk.config._document import DocumentKeys
+from coordinator_sdk.protocol.kv import Range
 from coordinator_sdk.testing import free_port
 from tests.support.member import running
 from tests.support.waiting import until
@@ -82,3 +84,41 @@ async def test_a_cluster_that_went_back_does_not_erase_the_last_copy(tmp_path):
         assert await start_program(member, disk) == Plain(20)
     async with serving(tmp_path / "earlier", port) as member:
         assert [await start_program(member, disk) for _ in range(2)] == [Plain(20)] * 2
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+async def test_an_emptied_cluster_that_has_caught_up_does_not_erase_it(tmp_path, is_compacted):
+    """It has the same id, and other programs have taken it past the document's revision."""
+    port, disk = free_port(), tmp_path / "copies"
+    async with serving(tmp_path / "old", port):
+        pass
+    shutil.copytree(tmp_path / "old", tmp_path / "emptied")
+    async with serving(tmp_path / "old", port) as member, Client(member.url) as operator:
+        await operator.config.put("shop", {"max_items": 3})
+        assert await start_program(member, disk) == Plain(3)
+    async with serving(tmp_path / "emptied", port) as member, Client(member.url) as other:
+        for _ in range(20):
+            await other.kv.put("other", "")
+        if is_compacted:
+            await other.kv.compact(other.revision)
+        assert [await start_program(member, disk) for _ in range(2)] == [Plain(3)] * 2
+
+
+@pytest.mark.parametrize("refusal", [PermissionDenied, ConnectFailed])
+async def test_the_copy_stays_if_the_history_cannot_be_read(tmp_path, monkeypatch, refusal):
+    call, disk = ClusterConnection.call, tmp_path / "copies"
+
+    def refuse_history(link, body, limit=None):
+        if isinstance(body, Range) and body.revision == saved.revision:
+            raise refusal("refused")
+        return call(link, body, limit)
+
+    async with serving(tmp_path / "data", free_port()) as member, Client(member.url) as operator:
+        await operator.config.put("shop", {"max_items": 3})
+        saved = await operator.config.get("shop")
+        assert await start_program(member, disk) == Plain(3)
+        await operator.config.delete("shop")
+        with monkeypatch.context() as patch:
+            patch.setattr(ClusterConnection, "call", refuse_history)
+            assert await start_program(member, disk) == Plain(3)
+        assert await start_program(member, disk) == Plain()

@@ -136,17 +136,23 @@ class DocumentKeys(NamedTuple):
         return version
 
     def keep(self, revision: int, document: dict[str, Any], cluster: int) -> KeyValue:
-        """Build the record of the last valid version, for the copy on disk.
-
-        The record has no lease, so that field holds the id of the last cluster that had the
-        document. It is 0 in records that releases before 0.13.0 wrote.
-        """
+        """Build the record of the last valid version, for the copy on disk."""
         value = msgspec.json.encode(document)
-        return KeyValue(self.kept, revision, revision, value=value, lease=cluster)
+        return with_origin(KeyValue(self.kept, revision, revision, value=value), cluster)
 
     def read_kept(self, record: KeyValue) -> ConfigVersion:
         """Decode a record built by `keep`."""
         return ConfigVersion(self.name, record.mod_revision, msgspec.json.decode(record.value))
+
+
+def with_origin(kept: KeyValue, cluster: int) -> KeyValue:
+    """Add the id of the last cluster that had the document, in the record's unused lease field."""
+    return msgspec.structs.replace(kept, lease=cluster)
+
+
+def origin_of(kept: KeyValue) -> int:
+    """Return the id that `with_origin` has added; 0 if a release before 0.13.0 wrote the record."""
+    return kept.lease
 
 
 def folder_of(namespace: str) -> str:

@@ -11,9 +11,10 @@ from .._base.spans import context_without_span
 from .._base.work import call_function
 from .._connection.calls import log_crash
 from .._connection.process import PROCESS
-from ..cache import Cache
+from ..cache import OPEN_SECONDS, Cache
 from ..errors import CoordinatorError, NotFound, UnreadableConfig
-from ._document import ConfigVersion, changed_fields, is_same
+from ..protocol.kv import Range
+from ._document import ConfigVersion, changed_fields, is_same, origin_of
 
 if TYPE_CHECKING:
     import os
@@ -172,7 +173,7 @@ class LiveConfig(Generic[T]):
         try:
             if self._inherited is not None and self._cache.revision:
                 self._on_copy_change()  # A confirmed copy applies even if its revision is lower.
-            if inherited is None and self._is_deleted():
+            if inherited is None and await self._is_deleted():
                 self._forget_saved()
             if self._document is None:
                 await self._fall_back(defaults=defaults)
@@ -195,15 +196,24 @@ class LiveConfig(Generic[T]):
             self._callback_task.add_done_callback(log_crash)
         return self
 
-    def _is_deleted(self) -> bool:
-        """Whether the cluster that had the document says that it no longer exists.
+    async def _is_deleted(self) -> bool:
+        """Whether the cluster's history proves that the saved document was deleted.
 
         A restored or emptied cluster may never have had it, and then the disk has the last copy.
+        Such a cluster can have the same id and a higher revision, so those prove nothing.
         """
-        if not isinstance(self.error, NotFound) or self._cache.source == "disk":
+        cache, saved = self._cache, self.revision
+        if not isinstance(self.error, NotFound) or cache.source == "disk":
             return False
-        # A cluster that was emptied can keep its id, but its revisions start again.
-        return self._origin == self._cache._cluster and self._cache.revision > self.revision
+        if self._origin != cache._cluster or cache.revision <= saved:
+            return False
+        request = Range(self._keys.document, revision=saved, keys_only=True)
+        try:
+            past = await cache._link.call(request, OPEN_SECONDS)
+        except CoordinatorError:  # For example, that revision has been compacted.
+            return False
+        is_still_missing = isinstance(self.error, NotFound) and self.revision == saved
+        return bool(past.kvs) and is_still_missing
 
     def _forget_saved(self) -> None:
         """Discard the version that was read from disk, there as well as in memory."""
@@ -258,7 +268,7 @@ class LiveConfig(Generic[T]):
         if records:
             self._origin = self._cache._cluster
         elif self._document is None and kept in copy:
-            self._origin = copy[kept].lease
+            self._origin = origin_of(copy[kept])
         if records != self._records:
             self._records = records
             if self._document is None and kept in copy:
