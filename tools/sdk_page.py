@@ -39,7 +39,14 @@ SECTIONS: Final = {
     "Services": ("Registration", "Instance", "ServiceWatch"),
     "Locks": ("Lock", "LockInfo"),
     "Elections": ("Leadership", "ElectionInfo", "ElectionWatch", "ElectionChange"),
-    "Topics": ("Subscription", "TopicReader", "TopicMessage", "TopicInfo"),
+    "Topics": (
+        "Subscription",
+        "TopicReader",
+        "TopicMessage",
+        "Consumer",
+        "ReceivedMessage",
+        "TopicInfo",
+    ),
     "coordinated": (),
 }
 """The class that each section documents, with the classes that its calls return."""

@@ -217,8 +217,9 @@ class LiveConfig(Generic[T]):
 class Consumer:
     """An iterator over one consumer's share of a group's messages; created by `Topics.consume`.
 
-    Any number of tasks may read it concurrently with ``for``. It recovers automatically from
-    a broken connection or a lost session. The end of ``with`` calls `close`.
+    Any number of tasks may read it concurrently, with ``for`` or `receive`. It recovers
+    automatically from a broken connection or a lost session. The end of ``with`` calls
+    `close`.
 
     Attributes:
         group: Name of the consumer group.
@@ -267,6 +268,27 @@ class Consumer:
         """
     def open(self) -> Self:
         """Open it, and wait until it is ready."""
+    def receive(self, timeout: Duration | None = None) -> ReceivedMessage | None:
+        """Return the next message, or None if none arrives in time.
+
+        Settle the message with ``with``, or with `ReceivedMessage.ack`. A timeout or a
+        cancellation loses no message, keeps their order, and uses up no try.
+
+        Once the consumer stops, a call with a timeout returns None while the caller still has
+        unsettled messages, so that it can finish its batch.
+
+        Args:
+            timeout: Maximum seconds to wait; None to wait forever. With 0, it asks the cluster
+                once, and waits up to 10 s for the answer. With another timeout below 1 s, fetching
+                a waiting message may take up to 1 s. During a known outage, the timeout is exact.
+
+        Raises:
+            ClientClosed: The consumer has stopped, or its client has been closed.
+            CoordinatorError: The error that iterating would raise.
+        """
+    @property
+    def stands_still(self) -> bool:
+        """Whether the consumer is stalled: there is no connection, or the member has no leader."""
 
 class Consumers:
     """Administer consumer groups; `Client.consumers`. Consumers join with `Topics.consume`."""
@@ -458,6 +480,8 @@ class ReceivedMessage:
     attached by `put`, `delete` and `publish`. If the body raises, the message returns to the group
     and is redelivered after the group's backoff. If it is lost meanwhile, the body is cancelled and
     `MessageLost` is raised.
+
+    Without a block, as in a batch, settle it with `ack`, `retry` or `reject`.
 
     Attributes:
         topic: The topic that it was published to.
@@ -773,6 +797,9 @@ class TopicReader:
         Returns:
             Its checkpoint, from which `add` can resume; None if the reader does not have it.
         """
+    @property
+    def stands_still(self) -> bool:
+        """Whether the reader is stalled: there is no connection, or the member has no leader."""
 
 class Session:
     """A session of this client, kept alive in the background.

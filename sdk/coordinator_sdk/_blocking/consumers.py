@@ -5,13 +5,13 @@ from __future__ import annotations
 import threading
 import weakref
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .. import consumers as _consumers
-from .._workers.reads import last_read, record_read
+from .._workers.reads import Read, last_read, record_read
 from .._workers.worker import grace_after
 from .functions import threaded_handler
-from .streams import SyncIterator
+from .streams import SyncReceives
 from .with_blocks import EnteredWrapper, MessageBlock, WithBlock
 from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documented_like, in_loop
 
@@ -47,10 +47,11 @@ class ReceivedMessage(EnteredWrapper[_consumers.ReceivedMessage]):
 
 
 @documented_like(_consumers.Consumer)
-class Consumer(SyncIterator[ReceivedMessage]):
+class Consumer(SyncReceives[ReceivedMessage]):
     """See `coordinator_sdk.consumers.Consumer`."""
 
     group = Attribute(str)
+    stands_still = Attribute(bool)
 
     @property
     def gaps(self) -> list[TopicGap]:
@@ -89,19 +90,36 @@ class Consumer(SyncIterator[ReceivedMessage]):
         call = threaded_handler(function, partial(ReceivedMessage, self._portal))
         self._portal.run(partial(self._inner.handle, call, workers=workers))
 
+    @documented_like(_consumers.Consumer.receive)
+    def receive(self, timeout: Duration | None = None) -> ReceivedMessage | None:
+        """See the asynchronous method."""
+        record_read(threading.current_thread())
+        return super().receive(timeout)
+
+    async def _receive(self, inner: Any, timeout: float | None) -> ReceivedMessage | None:
+        if self._undelivered:
+            return await self._next()
+        read = last_read()
+        message = await inner.receive(timeout)
+        return None if message is None else _taken_by(read, self._wrap(message))
+
     def __next__(self) -> ReceivedMessage:
         record_read(threading.current_thread())
         return super().__next__()
 
     async def _next(self) -> ReceivedMessage:
         read = last_read()  # This task has a copy of the calling thread's context.
-        message = await super()._next()
-        if (thread := read.taker()) is not None:
-            message._inner._state.taken_by = thread, read, weakref.ref(message._inner)
-        return message
+        return _taken_by(read, await super()._next())
 
     def _wrap(self, item: _consumers.ReceivedMessage) -> ReceivedMessage:
         return ReceivedMessage(self._portal, item)
+
+
+def _taken_by(read: Read, message: ReceivedMessage) -> ReceivedMessage:
+    """Assign a message to the thread that has asked for it, instead of the task that got it."""
+    if (thread := read.taker()) is not None:
+        message._inner._state.taken_by = thread, read, weakref.ref(message._inner)
+    return message
 
 
 @documented_like(_consumers.Consumers)

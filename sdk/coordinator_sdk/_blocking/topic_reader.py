@@ -20,6 +20,7 @@ class TopicReader(SyncReceives[TopicMessage]):
 
     patterns = Attribute(list[str])
     checkpoints = Attribute(dict[str, dict[str, Any]])
+    stands_still = Attribute(bool)
     closed = Attribute(bool)
 
     @property

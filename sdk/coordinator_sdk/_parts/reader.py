@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 from .._base.arguments import Duration, check_timeout
 from .._base.unused_warnings import WarnsIfUnused
-from ..errors import ClientClosed
+from ..errors import ClientClosed, CoordinatorError
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
@@ -25,7 +25,8 @@ class Reader(WarnsIfUnused, Generic[T]):
 
     The first iteration opens the stream. So does ``async with``, which also waits for the server's
     confirmation, so that nothing after that point is missed. The stream is closed at the end of
-    ``async with``, by `close`, or when the iterator is garbage collected.
+    ``async with``, by `close`, or when the iterator is garbage collected. If opening it fails with
+    a retryable error, the next read tries again.
     """
 
     def __init__(self, link: ClusterConnection, stream: ClientStream[Any]) -> None:
@@ -43,7 +44,7 @@ class Reader(WarnsIfUnused, Generic[T]):
     @property
     def stands_still(self) -> bool:
         """Whether the stream is stalled: there is no connection, or the member has no leader."""
-        return not self._link.connected or self._link.leaderless is not None
+        return stands_still(self._link)
 
     @property
     def closed(self) -> bool:
@@ -60,6 +61,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         stream = self._stream
         while not stream.ready:
             if stream.error is not None:
+                self._allow_retry(stream.error)
                 raise stream.error
             waiter = self._new_waiter()
             try:
@@ -83,7 +85,14 @@ class Reader(WarnsIfUnused, Generic[T]):
         self._creation_site = None
         if not self._opened:
             self._opened = True
+            self._stream.id, self._stream.error = 0, None
             self._link.open(self._stream)
+
+    def _allow_retry(self, error: Exception) -> None:
+        """Let the next read open the stream again, if this error has only delayed its start."""
+        is_temporary = isinstance(error, CoordinatorError) and error.retryable
+        if is_temporary and not (self._stream.ready or self._stream.closed):
+            self._opened = self._has_raised = False
 
     def _new_waiter(self) -> asyncio.Future[None]:
         """Return a future for the stream's next update; the caller must then reset ``wake``."""
@@ -104,6 +113,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         while not stream.items:
             if stream.error is not None:
                 self._has_raised = True
+                self._allow_retry(stream.error)
                 raise stream.error
             if stream.closed:
                 raise StopAsyncIteration
@@ -164,6 +174,11 @@ class Receives(Generic[T]):
             return None
         except StopAsyncIteration:
             raise ClientClosed("the stream has been closed") from None
+
+
+def stands_still(link: ClusterConnection) -> bool:
+    """Return whether a connection's streams are stalled."""
+    return not link.connected or link.leaderless is not None
 
 
 def _wake(waiter: asyncio.Future[None]) -> None:

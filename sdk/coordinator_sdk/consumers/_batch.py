@@ -169,6 +169,8 @@ class ReceivedBatch:
             if at_once:
                 body.at_once.append(each.number)
             self._forget(each.number)
+            if each.is_unused:
+                self.consumer._returning = self._answer
         return self._answer
 
     def _forget(self, number: int) -> None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from msgspec.structs import replace
 
-from .._base.arguments import to_seconds
+from .._base.arguments import check_timeout, to_seconds
 from .._base.cancellations import count_cancellations
 from .._base.unused_warnings import WarnsIfUnused
 from .._base.work import check_handler, check_workers, error_text
@@ -26,8 +26,9 @@ from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
 from .._connection.process import generator, process_facts
 from .._parts.backoff import Backoff
-from .._parts.timeouts import NO_TIMEOUT
-from .._workers.reads import current_taker, record_read
+from .._parts.reader import stands_still
+from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT
+from .._workers.reads import current_taker, record_read, taken_slots
 from .._workers.worker import Worker, grace_after
 from ..errors import (
     ClientClosed,
@@ -70,6 +71,8 @@ _log = logging.getLogger("coordinator_sdk")
 
 PREFETCH_SECONDS = 0.1
 """A consumer prefetches as many messages as its readers handle in this time."""
+FETCH_SECONDS = 1.0
+"""How long `Consumer.receive` with a shorter timeout may take to fetch a waiting message."""
 PASSED_ON_DELAY_MS = 1000
 """Redelivery delay of a message that this consumer must not handle now, but another one may."""
 REFUSAL_DELAY_SECONDS = 1.0, 30.0
@@ -116,8 +119,9 @@ def _stop_taking(reference: weakref.ref[Consumer]) -> None:
 class Consumer(WarnsIfUnused):
     """An iterator over one consumer's share of a group's messages; created by `Topics.consume`.
 
-    Any number of tasks may read it concurrently with ``async for``. It recovers automatically from
-    a broken connection or a lost session. The end of ``async with`` calls `close`.
+    Any number of tasks may read it concurrently, with ``async for`` or `receive`. It recovers
+    automatically from a broken connection or a lost session. The end of ``async with`` calls
+    `close`.
 
     Attributes:
         group: Name of the consumer group.
@@ -154,6 +158,12 @@ class Consumer(WarnsIfUnused):
         self._stream: _ReadyStream | None = None
         self._ready: deque[MessageState] = deque()
         self._readers: deque[asyncio.Future[None]] = deque()
+        self._polls: set[asyncio.Future[None]] = set()
+        """The readers that wait only while the consumer is fetching."""
+        self._was_abandoned = False
+        """Whether the last fetched messages found no reader."""
+        self._returning: asyncio.Future[Any] | None = None
+        """The answer to the last request that returns unused messages."""
         self._batches: dict[ReceivedBatch, None] = {}
         """The batches that have unsettled messages."""
         self._unsent: dict[ReceivedBatch, None] = {}
@@ -183,6 +193,11 @@ class Consumer(WarnsIfUnused):
 
     def _unused_warning(self) -> str:
         return f"the consumer of {self.group!r} was never opened: use it in `async with`"
+
+    @property
+    def stands_still(self) -> bool:
+        """Whether the consumer is stalled: there is no connection, or the member has no leader."""
+        return stands_still(self._link)
 
     async def open(self) -> Self:
         """Join the group, creating it if necessary.
@@ -329,11 +344,57 @@ class Consumer(WarnsIfUnused):
         taker = current_taker()
         return self._read(taker, record_read(taker))
 
-    async def _read(self, taker: Taker, read: Read) -> ReceivedMessage:
+    async def receive(self, timeout: Duration | None = None) -> ReceivedMessage | None:
+        """Return the next message, or None if none arrives in time.
+
+        Settle the message with ``async with``, or with `ReceivedMessage.ack`. A timeout or a
+        cancellation loses no message, keeps their order, and uses up no try.
+
+        Once the consumer stops, a call with a timeout returns None while the caller still has
+        unsettled messages, so that it can finish its batch.
+
+        Args:
+            timeout: Maximum seconds to wait; None to wait forever. With 0, it asks the cluster
+                once, and waits up to 10 s for the answer. With another timeout below 1 s, fetching
+                a waiting message may take up to 1 s. During a known outage, the timeout is exact.
+
+        Raises:
+            ClientClosed: The consumer has stopped, or its client has been closed.
+            CoordinatorError: The error that iterating would raise.
+        """
+        seconds = check_timeout(timeout)
+        try:
+            return await (anext(self) if seconds is None else self._read_within(seconds))
+        except TimeoutError:
+            return None
+        except (StopAsyncIteration, ClientClosed) as error:
+            if seconds is not None and taken_slots():
+                return None
+            if isinstance(error, ClientClosed):
+                raise
+            raise ClientClosed(f"the consumer of group {self.group!r} has stopped") from None
+
+    async def _read_within(self, seconds: float) -> ReceivedMessage:
+        """Read a message or raise `TimeoutError`; a timeout shorter than a fetch still gets one."""
+        deadline, read = now() + seconds, record_read(current_taker())
+        has_tried_to_connect = self._link.hello or self._link.conversation.last_error
+        if seconds < FETCH_SECONDS and not (self.stands_still and has_tried_to_connect):
+            if not (seconds or self._ready):
+                self._may_have_more = True  # The cluster's notice may still be on its way.
+            try:
+                async with asyncio.timeout(FETCH_SECONDS if seconds else GRACE_SECONDS):
+                    return await self._read(current_taker(), read, is_poll=True)
+            except TimeoutError:
+                if now() >= deadline:
+                    raise
+        async with asyncio.timeout(deadline - now()):
+            return await self._read(current_taker(), read)
+
+    async def _read(self, taker: Taker, read: Read, *, is_poll: bool = False) -> ReceivedMessage:
         self._creation_site = None
         await self._worker.pace()
         try:
-            message = await self._next()
+            message = await self._next(is_poll=is_poll)
             handle = ReceivedMessage(self, message.batch, message.delivery, message)
             message.taken_by = taker, read, weakref.ref(handle)
         except StopAsyncIteration:
@@ -350,8 +411,8 @@ class Consumer(WarnsIfUnused):
             if not self._is_closed:  # The readers of a closed consumer end normally.
                 raise
 
-    async def _next(self) -> MessageState:
-        """Wait for a message, and start it."""
+    async def _next(self, *, is_poll: bool = False) -> MessageState:
+        """Wait for a message, and start it; a poll raises `TimeoutError` if there is none."""
         while not self._worker.is_stopping:
             if self._stream is None:
                 await self._open()
@@ -369,6 +430,8 @@ class Consumer(WarnsIfUnused):
                 continue
             reader = self._link.create_future()
             self._readers.append(reader)
+            if is_poll:
+                self._polls.add(reader)
             try:
                 if not self._is_busy:
                     self._advance()
@@ -376,6 +439,8 @@ class Consumer(WarnsIfUnused):
             except BaseException:
                 self._cancel_reader(reader)
                 raise
+            finally:
+                self._polls.discard(reader)
         raise StopAsyncIteration
 
     def _start(self, message: MessageState) -> bool:
@@ -409,6 +474,7 @@ class Consumer(WarnsIfUnused):
                 await asyncio.shield(message.batch.report())
         except BaseException:
             message.abandon()
+            self._return_unstarted()  # They must not overtake it.
             raise
         if self._worker.is_stopping:
             message.abandon()
@@ -442,6 +508,7 @@ class Consumer(WarnsIfUnused):
         for message in buffered:
             if batch is None or message.batch is batch:
                 message.abandon()
+                self._may_have_more = True
             else:
                 self._ready.append(message)
 
@@ -452,7 +519,7 @@ class Consumer(WarnsIfUnused):
         elif self._readers:
             self._wake(1)
         elif self._ready and self._ready[0].is_begun:
-            self._ready.popleft().abandon()
+            self._return_unstarted()  # All of them, or the later ones would overtake the first.
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -527,11 +594,25 @@ class Consumer(WarnsIfUnused):
         if self._session is None:
             self._is_busy = True
             self._joining = self._link.loop.create_task(self._rejoin(), name="join-consumers")
-        elif self._may_have_more:
+        elif not self._may_have_more:
+            self._await_notice(self._stream)
+        elif self._returning is not None and not self._returning.done():
+            # If the leader changes, a fetch could be applied first, and skip those messages.
+            self._is_busy = True
+            self._returning.add_done_callback(lambda _: self._end_pause())
+        else:
             self._take(self._session)
-        elif not self._stream.is_armed:
-            self._stream.is_armed = True
-            self._link.grant(self._stream, 1)
+
+    def _await_notice(self, stream: _ReadyStream) -> None:
+        """Ask to be notified of messages, and end the polls, since there is nothing to fetch."""
+        if not stream.is_armed:
+            stream.is_armed = True
+            self._link.grant(stream, 1)
+        for poll in self._polls:
+            if not poll.done():
+                self._readers.remove(poll)
+                poll.set_exception(TimeoutError)
+                note_failure(poll)
 
     def _take(self, session: Session) -> None:
         for unsent in list(self._unsent):  # Newer messages must not overtake returned ones.
@@ -547,7 +628,8 @@ class Consumer(WarnsIfUnused):
             self.group,
             session.id,
             limit,
-            begin=min(waiting, limit),
+            # Only a message that has not begun can wait in the buffer without risking a try.
+            begin=0 if self._was_abandoned else min(waiting, limit),
             pattern=self._settings.pattern,
             max_bytes=self._options.prefetch_bytes,
         )
@@ -599,9 +681,9 @@ class Consumer(WarnsIfUnused):
                 "consumer group %r: cannot fetch messages at the moment: %s", self.group, error
             )
         self._is_busy = True
-        self._link.loop.call_later(self._overload.next_pause(), self._end_backoff)
+        self._link.loop.call_later(self._overload.next_pause(), self._end_pause)
 
-    def _end_backoff(self) -> None:
+    def _end_pause(self) -> None:
         self._is_busy = False
         self._advance()
 
@@ -612,8 +694,15 @@ class Consumer(WarnsIfUnused):
         batch.start_by = min(moment + UNSTARTED_SECONDS, batch.taken_at + batch.ack_within)
         waiting = len([reader for reader in self._readers if not reader.done()])
         is_held = self._session is batch.session and batch.session.alive
+        self._was_abandoned = not waiting and bool(taken.deliveries)
         if not is_held or self._worker.is_stopping or moment >= batch.start_by:
-            waiting = 0
+            usable = 0
+        elif waiting < begun:
+            # The cluster counts the first `begun` as started: return those beyond the readers,
+            # and the later ones, which would overtake them.
+            usable = waiting
+        else:
+            usable = len(taken.deliveries)
         gone: list[int] = []
         unwanted: list[GivenBack] = []
         size = 0
@@ -621,13 +710,12 @@ class Consumer(WarnsIfUnused):
             number, topic = delivery.number, delivery.message.topic
             size += len(delivery.message.payload)
             # Clusters before format 6 apply neither the consumer's pattern nor its limit in bytes.
-            is_excess = number >= begun and size > self._options.prefetch_bytes
+            is_excess = number >= max(begun, 1) and size > self._options.prefetch_bytes
             if not delivery.message.revision:  # Retention has just removed it.
                 gone.append(number)
             elif topic != self._own_topic and not self._accept_topic(topic):
                 unwanted.append(_passed_on(number))
-            # The cluster counts the first `begun` as started: return those beyond the readers.
-            elif is_excess or not waiting or waiting <= number < begun:
+            elif is_excess or number >= usable:
                 unwanted.append(GivenBack(number, is_unused=True))
             else:
                 message = batch.messages[number] = MessageState(batch, delivery, number < begun)

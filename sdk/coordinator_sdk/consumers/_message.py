@@ -40,6 +40,8 @@ class ReceivedMessage:
     and is redelivered after the group's backoff. If it is lost meanwhile, the body is cancelled and
     `MessageLost` is raised.
 
+    Without a block, as in a batch, settle it with `ack`, `retry` or `reject`.
+
     Attributes:
         topic: The topic that it was published to.
         sequence: Its number in the topic.

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from .._base.unused_warnings import AsyncOnly, ExplainsAttributes
-from .._parts.reader import Receives
+from .._parts.reader import Receives, stands_still
 from ..errors import ClientClosed, CoordinatorError, InvalidRequest
 from ..protocol.topics import TopicMessage
 from ._message_stream import GAPS_KEPT
@@ -66,6 +66,11 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
     def checkpoints(self) -> dict[str, dict[str, Any]]:
         """How far the program has read each pattern that it has not removed; pass one to `add`."""
         return {pattern: entry.stream.checkpoint() for pattern, entry in self._entries.items()}
+
+    @property
+    def stands_still(self) -> bool:
+        """Whether the reader is stalled: there is no connection, or the member has no leader."""
+        return stands_still(self._topics._link)
 
     @property
     def closed(self) -> bool:

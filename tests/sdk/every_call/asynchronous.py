@@ -298,6 +298,7 @@ async def use_subscription(subscription: Subscription) -> None:
 async def use_topic_reader(topics: Topics, topic_reader: TopicReader) -> None:
     show(topics.reader())
     show(topic_reader.checkpoints, topic_reader.closed, topic_reader.gaps, topic_reader.patterns)
+    show(topic_reader.stands_still)
     show(await topic_reader.open())
     await topic_reader.add("a", start="sequence", position=1, after={"a": 1}, on_gap="continue")
     await topic_reader.add("a", name="a", since=timedelta(1), headers={"a": "b"})
@@ -710,7 +711,8 @@ async def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) ->
     show(await consumers.in_flight("a"), await consumers.oldest_waiting("a"))
     show(await consumers.rewind("a", start="latest"))
     show(await consumers.rewind("a", since=timedelta(1)), await consumers.remove("a"))
-    show(consumer.group, consumer.gaps)
+    show(consumer.group, consumer.gaps, consumer.stands_still)
+    show(await consumer.receive(timeout=1.5))
 
     async def handle(message: ReceivedMessage) -> None:
         show(message.payload)

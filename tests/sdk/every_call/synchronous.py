@@ -321,6 +321,7 @@ def use_subscription(subscription: Subscription) -> None:
 def use_topic_reader(topics: Topics, topic_reader: TopicReader) -> None:
     show(topics.reader())
     show(topic_reader.checkpoints, topic_reader.closed, topic_reader.gaps, topic_reader.patterns)
+    show(topic_reader.stands_still)
     show(topic_reader.open())
     topic_reader.add("a", start="sequence", position=1, after={"a": 1}, on_gap="continue")
     topic_reader.add("a", name="a", since=timedelta(1), headers={"a": "b"})
@@ -729,7 +730,8 @@ def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) -> None:
     show(consumers.in_flight("a"), consumers.oldest_waiting("a"))
     show(consumers.rewind("a", start="latest"))
     show(consumers.rewind("a", since=timedelta(1)), consumers.remove("a"))
-    show(consumer.group, consumer.gaps)
+    show(consumer.group, consumer.gaps, consumer.stands_still)
+    show(consumer.receive(timeout=1.5))
 
     def handle(message: ReceivedMessage) -> None:
         show(message.payload)

@@ -29,6 +29,7 @@ class Kind:
         decorates: Whether the object is also a decorator.
         subscribe: For a stream that begins empty. Given it and the name, adds the topic.
         is_call: Whether a running call holds it, so that the client is still in use.
+        calls_connect: Whether the program connects an asyncio client before its first call.
     """
 
     make: Callable[[Any, str], Any]
@@ -38,6 +39,7 @@ class Kind:
     decorates: bool = False
     subscribe: Callable[[Any, str], Any] | None = None
     is_call: bool = False
+    calls_connect: bool = True
 
 
 async def settled(result: Any) -> Any:
@@ -59,6 +61,13 @@ def is_taken(grant: Any) -> bool:
 def next_item(stream: Any) -> Any:
     """Read from an iterator of either client."""
     return anext(stream) if hasattr(stream, "__anext__") else next(stream)
+
+
+async def receive_and_acknowledge(consumer: Any) -> Any:
+    """Read from a consumer of either client."""
+    message = await settled(consumer.receive(timeout=60))
+    await settled(message.ack())
+    return message
 
 
 KINDS = {
@@ -93,6 +102,18 @@ KINDS = {
         make=lambda client, name: client.topics.subscribe(name),
         take=lambda subscription: subscription.open(),
         read=lambda subscription: subscription.receive(timeout=60),
+    ),
+    "consumer": Kind(
+        make=lambda client, name: client.topics.consume(name, group=name),
+        take=lambda consumer: consumer.open(),
+        read=receive_and_acknowledge,
+    ),
+    "unconnected": Kind(
+        make=lambda client, name: client.locks.lock(name),
+        take=lambda lock: lock.acquire(),
+        is_held=lambda judge, name: is_taken(judge.locks.lock(name, timeout=0)),
+        decorates=True,
+        calls_connect=False,
     ),
     "reader": Kind(
         make=lambda client, name: client.topics.reader(),

@@ -33,7 +33,9 @@ class Cell:
 
     async def new_client(self) -> Any:
         """Return a client to which only the caller refers."""
-        return sync.Client(self.url) if self.is_sync else await Client(self.url).connect()
+        if self.is_sync:
+            return sync.Client(self.url)
+        return await Client(self.url).connect() if self.kind.calls_connect else Client(self.url)
 
     async def kept_client(self) -> Any:
         """Return a client that lasts, like one at module level."""
