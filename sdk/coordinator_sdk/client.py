@@ -225,7 +225,8 @@ class Client(AsyncOnly, ExplainsAttributes):
         self.sessions = Sessions(link)
         client = weakref.ref(self)
         self.sessions._make_link = lambda: _dereference(client)._further_link()
-        link.on_first_call = lambda: _dereference(client)._start_workers()
+        # Until then, this keeps the client alive for a program that refers only to a part of it.
+        link.on_first_call = self._start_workers
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 
@@ -240,7 +241,7 @@ class Client(AsyncOnly, ExplainsAttributes):
 
     def _start_workers(self) -> None:
         """Start the handlers of schedules and messages, including those registered later."""
-        self._served = self._link
+        self._served, self._link.on_first_call = self._link, None
         for part in self._parts:
             part._start_workers()
 
@@ -496,7 +497,7 @@ class Client(AsyncOnly, ExplainsAttributes):
         if titles := holdings(self.sessions):
             # Registrations need the client to move to a restored cluster.
             self.sessions._make_link = self._further_link
-            warn_of_dropped(titles)
+            warn_of_dropped(titles, self.sessions)
 
     def __repr__(self) -> str:
         state = "closed" if self.closed else "connected" if self.connected else "not connected"

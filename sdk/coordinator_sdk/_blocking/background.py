@@ -368,11 +368,11 @@ class Background:
         else:
             join_in_slices(self.thread, within)
 
-    def flush_logs(self, patience: float) -> None:
+    def flush_logs(self, patience: float, deadline: float) -> None:
         """See `LogQueue.flush`; does nothing where waiting is impossible."""
         is_in_loop = hasattr(_green.this_thread, "background")
         if not (self.is_inherited or is_in_loop or sys.is_finalizing()):
-            self.logs.flush(patience)
+            self.logs.flush(patience, deadline)
 
     def _end(self, close: Callable[[], Coroutine[Any, Any, None]]) -> None:
         if not self._is_ending:

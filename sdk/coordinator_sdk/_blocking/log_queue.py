@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import sys
+import math
 import threading
 import time
 from collections import deque
@@ -18,17 +18,14 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from .. import _green
 from .._connection.calls import contained
+from .._workers.log_backlog import log_backlog
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 T = TypeVar("T")
-RECORDS_MAX = 1000
+RECORDS_MAX = 10_000
 """How many records wait for a blocked handler; later ones are dropped and counted."""
-BYTES_MAX = 8 * 1024 * 1024
-"""Likewise, how much of their text waits."""
-BEHIND_SECONDS = 1.0
-"""How far the handlers may be behind before exceptions are queued as text."""
 CATCH_UP_SECONDS = 0.1
 """How long after a record was logged a call may still wait for its handlers."""
 _POLL_SECONDS = 0.0005
@@ -42,7 +39,6 @@ class _Entry(NamedTuple):
     record: logging.LogRecord
     context: Context
     queued_at: float
-    size: int
 
 
 class LogQueue:
@@ -60,8 +56,6 @@ class LogQueue:
         # Looking one up takes a lock that, under gevent, two native threads cannot safely share.
         self._loggers = {name: logging.getLogger(name) for name in _LOGGERS}
         # Each of these has one writer, so that they need no lock.
-        self._bytes_queued = 0
-        self._bytes_delivered = 0
         self._dropped = 0
         self._dropped_reported = 0
 
@@ -83,9 +77,9 @@ class LogQueue:
 
     def put(self, record: logging.LogRecord) -> None:
         """Queue a record without waiting."""
-        waiting_bytes = self._bytes_queued - self._bytes_delivered
-        if len(self.entries) < RECORDS_MAX and waiting_bytes < BYTES_MAX:
-            self._append(record)
+        log_backlog.set(self.entries)
+        if len(self.entries) < RECORDS_MAX:
+            self.entries.append(_Entry(record, copy_context(), time.monotonic()))
         else:
             self._dropped += 1
         if self._delivering.acquire(blocking=False):
@@ -94,33 +88,22 @@ class LogQueue:
             except RuntimeError:  # An exiting process cannot start a thread; `flush` steps in.
                 self._delivering.release()
 
-    def _append(self, record: logging.LogRecord) -> None:
-        first, now = self._first(), time.monotonic()
-        size = 0
-        with contextlib.suppress(Exception):  # Handlers report a record that cannot be formatted.
-            if record.exc_info and first is not None and now - first.queued_at > BEHIND_SECONDS:
-                # A traceback keeps all variables of its frames alive, whatever their size.
-                record.exc_text = logging.Formatter().formatException(record.exc_info)
-                record.msg, record.args, record.exc_info = record.getMessage(), (), None
-            size = sys.getsizeof(record.getMessage()) + sys.getsizeof(record.exc_text)
-        self._bytes_queued += size
-        self.entries.append(_Entry(record, copy_context(), now, size))
-
-    def _deliver(self) -> None:
-        """Empty the queue; the caller has acquired ``_delivering``."""
+    def _deliver(self, deadline: float = math.inf) -> None:
+        """Empty the queue, or stop at a deadline; the caller has acquired ``_delivering``."""
         while True:
             self._deliverer = threading.get_ident()
             try:
-                while self.entries:
+                while self.entries and time.monotonic() < deadline:
                     self._deliver_first()
             finally:
                 self._deliverer = None
                 self._delivering.release()
-            if not (self.entries and self._delivering.acquire(blocking=False)):
+            is_due = self.entries and time.monotonic() < deadline
+            if not (is_due and self._delivering.acquire(blocking=False)):
                 return
 
     def _deliver_first(self) -> None:
-        record, context, _, size = self.entries[0]
+        record, context, _ = self.entries[0]
         try:
             with contained("handling a log record"):
                 context.run(self._loggers.get(record.name, _log).handle, record)
@@ -128,7 +111,6 @@ class LogQueue:
                     self._dropped_reported += count
                     _log.warning("%d log records were dropped because a handler is too slow", count)
         finally:
-            self._bytes_delivered += size
             self.entries.popleft()
 
     def catch_up(self) -> None:
@@ -140,18 +122,18 @@ class LogQueue:
         while self.entries and time.monotonic() < deadline:
             time.sleep(_POLL_SECONDS)
 
-    def flush(self, patience: float) -> None:
-        """Wait for the queued records, unless one takes more than ``patience`` seconds.
+    def flush(self, patience: float, deadline: float) -> None:
+        """Wait for the queued records until a deadline, or until one takes ``patience`` seconds.
 
-        Without that limit, a caller that holds a handler's lock would wait forever.
+        Without the second limit, a caller that holds a handler's lock could wait forever.
         """
         if self.entries and self._delivering.acquire(blocking=False):
-            self._deliver()
+            self._deliver(deadline)
         for _ in range(len(self.entries)):
             first = self._first()
-            deadline = time.monotonic() + patience
+            give_up_at = min(time.monotonic() + patience, deadline)
             while first is not None and self._first() is first:
-                if time.monotonic() >= deadline:
+                if time.monotonic() >= give_up_at:
                     return
                 _pause()
 

@@ -29,6 +29,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import math
 import sys
 import threading
 import time
@@ -60,7 +61,7 @@ _TURN_SECONDS = 0.05
 """How long a question waits for a turn of the loop before it is answered without one."""
 JOIN_SECONDS = 5.0
 EXIT_SECONDS = 1.0
-"""How long an exiting process waits for its unclosed clients to close."""
+"""How long an exiting process waits for its unclosed clients and their log records."""
 _IDLE_CHECK_SECONDS = 1.0
 """How often a dropped client checks whether it still holds anything."""
 
@@ -228,6 +229,13 @@ class Portal:
         self.background().run(self.client._reach)
         self._on_connected()
 
+    def connect_in_background(self) -> None:
+        """Begin to connect without waiting, for a call that has a timeout of its own."""
+        self.background()
+        if not self._has_connected_here:
+            self.run_now(self.client._link.here)
+            self._on_connected()
+
     def _on_connected(self) -> None:
         """Record the connection. If it was implicit, offer the registrations to forked workers."""
         self.is_connected = self._has_connected_here = True
@@ -259,10 +267,10 @@ class Portal:
     ) -> T:
         """Run a coroutine function in the loop, and wait for its result; see `Background.run`.
 
-        The first call connects the client if necessary.
+        The first call connects the client, unless it must finish: that only closes or releases.
         """
         background = self.background()
-        if not self._has_connected_here:
+        if not (self._has_connected_here or must_finish):
             self._connect_implicitly()
         # Workers are created in the client's thread, which cannot install a signal handler.
         sigterm.update()
@@ -335,7 +343,7 @@ class Portal:
         finally:
             self.leave()
         self.join(JOIN_SECONDS)
-        self.flush_logs(JOIN_SECONDS)
+        self.flush_logs()
         sigterm.update()
 
     def stop_workers(self, within: float) -> None:
@@ -362,10 +370,10 @@ class Portal:
         if (background := self._background) is not None:
             background.join(within, may_yield=may_yield)
 
-    def flush_logs(self, patience: float) -> None:
+    def flush_logs(self, deadline: float = math.inf) -> None:
         """Wait for the client's log records; see `LogQueue.flush`."""
         if (background := self._background) is not None:
-            background.flush_logs(patience)
+            background.flush_logs(JOIN_SECONDS, deadline)
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
         background = self._background
@@ -385,7 +393,7 @@ class Portal:
 
     async def _close_when_idle(self) -> None:
         """Close a dropped client once it holds nothing, which may never happen."""
-        warn_of_dropped(self._holdings())
+        warn_of_dropped(self._holdings(), self.client.sessions)
         while self._holdings():  # noqa: ASYNC110 - no single event ends every kind of holding
             await asyncio.sleep(_IDLE_CHECK_SECONDS)
         self.leave()
@@ -443,13 +451,14 @@ def _close_all() -> None:
     portals = [
         portal for portal in {*_open_portals, *_dropped} if portal.generation == PROCESS.generation
     ]
-    _close_or_stop(portals)
+    deadline = time.monotonic() + EXIT_SECONDS
+    _close_or_stop(portals, deadline)
     if _green.library() is None:  # Otherwise waiting would let greenlets run without their locks.
         for portal in portals:
-            portal.flush_logs(EXIT_SECONDS)
+            portal.flush_logs(deadline)
 
 
-def _close_or_stop(portals: list[Portal]) -> None:
+def _close_or_stop(portals: list[Portal], deadline: float) -> None:
     """Close the clients; if a thread may still need a lock, only stop their workers."""
     others = [thread for thread in threading.enumerate() if _may_need_a_lock(thread)]
     if others:
@@ -460,7 +469,6 @@ def _close_or_stop(portals: list[Portal]) -> None:
         return
     for portal in portals:
         portal.leave()
-    deadline = time.monotonic() + EXIT_SECONDS
     for portal in portals:
         # eventlet does not list its greenlets as threads, and none may run on without its lock.
         portal.join(max(0.0, deadline - time.monotonic()), may_yield=False)

@@ -31,12 +31,28 @@ def holdings(sessions: Sessions) -> list[str]:
     return [title for title in titles if title]
 
 
-def warn_of_dropped(titles: list[str]) -> None:
+def warn_of_dropped(titles: list[str], sessions: Sessions) -> None:
     """Log that a dropped client stays open, if it holds anything."""
     if titles:
         _log.warning(
             "a client was dropped without being closed, and keeps %s%s until the process exits: "
-            "close the client when you are done, or keep a reference to it if this is intended",
+            "close a client before you drop it, or keep a reference to it if this is intended%s",
             titles[0],
             describe_also_lost(titles[1:]),
+            _remedies(sessions),
         )
+
+
+def _remedies(sessions: Sessions) -> str:
+    """Describe the remedies that need no reference to the dropped client."""
+    text = ""
+    ends = [
+        f"sessions.end({session.id:#x})"
+        for session in sessions._live_sessions.values()
+        if session._is_dedicated or any(getattr(each, "token", 0) for each in session._dependents)
+    ]
+    if ends:
+        text += f"; to release its locks now, call {' and '.join(ends)} on another client"
+    if sessions._link.renewals.by_lease.keys() - sessions._live_sessions.keys():
+        text += "; a lease that should expire needs leases.grant(ttl, keepalive=False)"
+    return text

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from .._connection.clock import now
 from ..errors import ClientClosed
+from .log_backlog import log_backlog, wait_for_log_handlers
 from .slot import CLEANUP_SECONDS, CallerMark, Slot, enclosing_slots, finish_slots
 
 if TYPE_CHECKING:
@@ -138,6 +139,8 @@ class Worker:
             for slot in occupied:
                 while not (slot.is_free or self.is_stopping):
                     await slot.changed()
+            if log_backlog.get() is not None and not self.is_stopping:
+                await wait_for_log_handlers()
             if now() > self._turn_ends:
                 await self.pace()
 

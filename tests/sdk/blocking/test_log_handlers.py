@@ -7,13 +7,13 @@ import signal
 import subprocess
 import sys
 import threading
-import weakref
 from contextvars import ContextVar
 
 import pytest
 
 from coordinator_sdk import sync
-from coordinator_sdk._blocking.log_queue import BYTES_MAX, RECORDS_MAX
+from coordinator_sdk._blocking.log_queue import RECORDS_MAX
+from coordinator_sdk._workers.log_backlog import BACKLOG_MAX
 from coordinator_sdk.testing import embedded
 from tests.support.waiting import block_until
 
@@ -79,31 +79,53 @@ def test_close_flushes_a_bounded_queue_in_order_and_in_context(client, handler):
     assert seen == [(f"record {number}", f"trace {number}") for number in range(RECORDS_MAX)]
 
 
-def test_the_queue_is_bounded_in_bytes(client, handler):
-    for _ in range(6):
-        client._portal.run_now(lambda: log.warning("x" * (BYTES_MAX // 4)))
+def test_only_a_failing_worker_waits_for_the_handlers(client, handler, caplog):
+    """Its tracebacks would otherwise fill the queue, and keep their variables alive."""
+    failed, handled = [], []
+
+    @client.topics.handler("orders", group="failing", tries=1)
+    def fail(message):
+        failed.append(message.sequence)
+        raise ValueError("the database is down")
+
+    @client.topics.handler("orders", group="healthy")
+    def succeed(message):
+        handled.append(message.sequence)
+
+    for count in range(1, 101):
+        client.topics.publish("orders", "")
+        block_until("the healthy worker", lambda count=count: len(handled) == count)
+    assert len(failed) <= BACKLOG_MAX + 1
+    with client.sessions.open() as session:
+        client.sessions.end(session.id)
+        assert session.lost.wait()
     handler.gate.set()
-    block_until("the records", lambda: not client._portal.background().logs.entries)
-    client._portal.run_now(lambda: log.warning("later"))
+    block_until("all failures", lambda: len(failed) == 100)
     client.close()
-    short = [message for message, _ in handler.seen if not message.startswith("x")]
-    assert short == ["2 log records were dropped because a handler is too slow", "later"]
+    assert sum(bool(record.exc_info) for record in caplog.records) == 100
+    assert "a session was lost" in caplog.text
 
 
-def test_a_backlog_does_not_keep_the_variables_of_tracebacks(client, handler, caplog):
-    def fail() -> weakref.ref[set[str]]:
-        variable = {"large"}
-        try:
-            raise ValueError("bad order")
-        except ValueError as error:
-            log.exception("failed: %r", error)
-        return weakref.ref(variable)
+EXITING = """
+import logging, sys, time
+from coordinator_sdk import sync
 
-    block_until("a freed variable", lambda: client._portal.run_now(fail)() is None)
-    handler.gate.set()
-    client.close()
-    assert caplog.records[0].exc_info
-    assert caplog.text.count("ValueError: bad order") == len(handler.seen)
+class Slow(logging.StreamHandler):
+    def emit(self, record):
+        time.sleep(0.2)
+        super().emit(record)
+
+logging.basicConfig(handlers=[Slow()])
+client = sync.Client(sys.argv[1]).connect()
+log = logging.getLogger("coordinator_sdk")
+client._portal.run_now(lambda: [log.warning("queued") for _ in range(5000)])
+"""
+
+
+def test_an_exiting_process_does_not_wait_for_a_long_backlog(client):
+    command = [sys.executable, "-c", EXITING, client.endpoint]
+    ended = subprocess.run(command, capture_output=True, check=True, timeout=50)
+    assert 0 < ended.stderr.count(b"queued") < 5000
 
 
 TERMINATED = """

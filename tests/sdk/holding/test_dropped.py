@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import gc
 import queue
+import re
 import subprocess
 import sys
 from typing import Any
 
 import pytest
 
-from coordinator_sdk import sync
+from coordinator_sdk import Client, sync
 from tests.sdk.blocking.background import Background
 from tests.support.waiting import block_until
 
@@ -29,6 +30,39 @@ def test_a_dropped_client_is_freed_once_it_holds_nothing(server, client, kind, c
     block_until("the warning", lambda: f"keeps {kind} {held:016x}" in caplog.text)
     (client.leases.revoke if kind == "lease" else client.sessions.end)(held)
     block_until("the end of the thread", lambda: not thread.is_alive())
+
+
+def test_another_client_can_release_the_lock_as_the_warning_says(server, client, caplog):
+    dropped: Any = sync.Client(server.url)
+    dropped.locks.lock("cell").acquire()
+    thread = dropped._portal.background().thread
+    del dropped
+    found = block_until("the warning", lambda: re.search(r"sessions\.end\((\w+)\)", caplog.text))
+    client.sessions.end(int(found[1], 0))
+    with client.locks.lock("cell", timeout=0):
+        block_until("the end of the thread", lambda: not thread.is_alive())
+
+
+@pytest.mark.parametrize("keepalive", [True, False])
+def test_a_lease_without_renewal_does_not_keep_its_client(server, client, caplog, keepalive):
+    dropped: Any = sync.Client(server.url)
+    dropped.kv.put("visit", "1", lease=dropped.leases.grant(60, keepalive=keepalive))
+    thread, close = dropped._portal.background().thread, dropped._portal.closer()
+    del dropped
+    if keepalive:
+        block_until("the warning", lambda: "keepalive=False" in caplog.text)
+        close()
+    block_until("the end of the thread", lambda: not thread.is_alive())
+    assert client.kv.get("visit") is not None
+
+
+async def test_a_part_keeps_its_client_until_the_first_call(server, client):
+    locks = Client(server.url).locks
+    gc.collect()
+    owner = locks._client()
+    async with locks.lock("first"):
+        assert client.locks.get("first").holder is not None
+    await owner.close()
 
 
 def test_a_client_that_is_dropped_in_an_outage_keeps_its_instance(unused_tcp_port, caplog):

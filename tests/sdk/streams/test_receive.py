@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 import threading
 from collections.abc import Callable
@@ -13,6 +14,7 @@ import pytest
 from coordinator_sdk import (
     Client,
     ClientClosed,
+    ConnectFailed,
     CoordinatorError,
     InvalidRequest,
     TopicTruncated,
@@ -21,7 +23,7 @@ from coordinator_sdk import (
 from coordinator_sdk._blocking.background import Job
 from coordinator_sdk._parts.reader import Receives
 from tests.support.tcp_proxy import Proxy
-from tests.support.waiting import block_until, poll
+from tests.support.waiting import block_until, poll, until
 
 pytestmark = [pytest.mark.process, pytest.mark.medium]
 
@@ -95,6 +97,42 @@ async def test_a_poll_does_not_raise_the_error_of_a_past_outage(member, client) 
         proxy.thaw()
         assert (await watch.receive()).kv.mod_revision == first.revision
         await watch.close()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_a_stream_whose_opening_timed_out_tries_again(member, client, kind: str) -> None:
+    follow, change = KINDS[kind]
+    async with Proxy(member.url) as proxy:
+        proxy.freeze()
+        behind = Client(proxy.url, namespace=client.namespace, timeout=1, spread="none")
+        stream = follow(behind)
+        try:
+            with pytest.raises(ConnectFailed):
+                await stream.receive()
+            proxy.thaw()
+            await until(lambda: behind.connected)
+            for _ in range(30):  # On a busy machine, another try may time out as well.
+                with contextlib.suppress(CoordinatorError):
+                    await stream.open()
+                    break
+            async with stream:
+                await change(client)
+                assert await stream.receive() is not None
+        finally:
+            await behind.close()
+
+
+def test_calls_with_a_timeout_or_no_request_need_no_first_connection(unused_tcp_port: int) -> None:
+    client = sync.Client(f"http://127.0.0.1:{unused_tcp_port}")
+    try:
+        reader = client.topics.reader()
+        assert reader.remove("a") is None
+        reader.close()
+        client.topics.consume("a", group="a").close()
+        assert client.topics.subscribe("a").receive(0) is None
+        assert client.topics.reader().stands_still
+    finally:
+        client.close()
 
 
 async def test_a_failed_stream_keeps_raising(client: Client) -> None:
