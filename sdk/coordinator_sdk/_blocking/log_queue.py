@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from .. import _green
 from .._connection.calls import contained
-from .._workers.log_backlog import log_backlog
+from .._workers.worker import log_backlog
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -7,15 +7,15 @@ that calls it.
 from __future__ import annotations
 
 import asyncio
+from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
 from .._connection.clock import now
 from ..errors import ClientClosed
-from .log_backlog import log_backlog, wait_for_log_handlers
 from .slot import CLEANUP_SECONDS, CallerMark, Slot, enclosing_slots, finish_slots
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sized
 
     from .._connection.connection import ClusterConnection
     from .registry import Workers
@@ -26,6 +26,12 @@ TURN_SECONDS = 0.005
 Yielding after every item would send each acknowledgement in a request of its own.
 """
 _NO_TURN = float("-inf")
+LOG_BACKLOG_MAX = 4
+"""How many queued log records a worker leaves behind; they must fit into the exit of a process."""
+_LOG_POLL_SECONDS = 0.005
+
+log_backlog: ContextVar[Sized | None] = ContextVar("log_backlog", default=None)
+"""The synchronous client's log queue, if the current task has added to it since its last wait."""
 
 
 class Worker:
@@ -139,10 +145,16 @@ class Worker:
             for slot in occupied:
                 while not (slot.is_free or self.is_stopping):
                     await slot.changed()
-            if log_backlog.get() is not None and not self.is_stopping:
-                await wait_for_log_handlers()
+            if (backlog := log_backlog.get()) is not None:
+                await self._wait_for_log_handlers(backlog)
             if now() > self._turn_ends:
                 await self.pace()
+
+    async def _wait_for_log_handlers(self, backlog: Sized) -> None:
+        """Keep a burst of failures from filling the queue with tracebacks and their variables."""
+        log_backlog.set(None)
+        while len(backlog) > LOG_BACKLOG_MAX and not self.is_stopping:  # noqa: ASYNC110
+            await asyncio.sleep(_LOG_POLL_SECONDS)  # Another thread empties the queue.
 
     async def pace(self) -> None:
         """Yield if handlers have kept the event loop from sending renewals and acknowledgements."""

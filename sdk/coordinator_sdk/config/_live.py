@@ -202,8 +202,8 @@ class LiveConfig(Generic[T]):
         A restored or emptied cluster may never have had it, and then the disk has the last copy.
         Such a cluster can have the same id and a higher revision, so those prove nothing.
         """
-        cache, saved = self._cache, self.revision
-        if not isinstance(self.error, NotFound) or cache.source == "disk":
+        cache, saved, missing = self._cache, self.revision, self.error
+        if not isinstance(missing, NotFound) or cache.source == "disk":
             return False
         if self._origin != cache._cluster or cache.revision <= saved:
             return False
@@ -212,8 +212,7 @@ class LiveConfig(Generic[T]):
             past = await cache._link.call(request, OPEN_SECONDS)
         except CoordinatorError:  # For example, that revision has been compacted.
             return False
-        is_still_missing = isinstance(self.error, NotFound) and self.revision == saved
-        return bool(past.kvs) and is_still_missing
+        return bool(past.kvs) and self.error is missing  # It may have been written meanwhile.
 
     def _forget_saved(self) -> None:
         """Discard the version that was read from disk, there as well as in memory."""

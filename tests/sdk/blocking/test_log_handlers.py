@@ -13,7 +13,7 @@ import pytest
 
 from coordinator_sdk import sync
 from coordinator_sdk._blocking.log_queue import RECORDS_MAX
-from coordinator_sdk._workers.log_backlog import BACKLOG_MAX
+from coordinator_sdk._workers.worker import LOG_BACKLOG_MAX
 from coordinator_sdk.testing import embedded
 from tests.support.waiting import block_until
 
@@ -95,7 +95,7 @@ def test_only_a_failing_worker_waits_for_the_handlers(client, handler, caplog):
     for count in range(1, 101):
         client.topics.publish("orders", "")
         block_until("the healthy worker", lambda count=count: len(handled) == count)
-    assert len(failed) <= BACKLOG_MAX + 1
+    assert len(failed) <= LOG_BACKLOG_MAX + 1
     with client.sessions.open() as session:
         client.sessions.end(session.id)
         assert session.lost.wait()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from coordinator_sdk import Client, ClientClosed, InvalidRequest, ReceivedMessag
 from coordinator_sdk.consumers import Consumer
 from coordinator_sdk.protocol.consumers import MessageSettle, MessageTake
 from coordinator_sdk.testing import running_cluster
+from tests.sdk.streams.conftest import VARIANT
 from tests.support.tcp_proxy import Proxy
 from tests.support.waiting import poll, until
 
@@ -170,7 +172,7 @@ async def test_a_poll_in_a_known_outage_does_not_wait_for_the_cluster(member, cl
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("kind", ["async", "sync"])
+@pytest.mark.parametrize("kind", ["async", pytest.param("sync", marks=VARIANT)])
 async def test_random_timeouts_and_a_killed_leader(kind: str) -> None:
     """A lone consumer gets each of 10,000 messages once and in order."""
     total, choices = 10_000, random.Random(1)
@@ -203,11 +205,15 @@ async def test_random_timeouts_and_a_killed_leader(kind: str) -> None:
         with (
             sync.Client(*cluster.urls, timeout=None) as client,
             client.topics.consume("orders", **options) as consumer,
+            ThreadPoolExecutor(20) as pool,
         ):
+            acknowledgments = []
             while len(received) < total:
                 if message := consumer.receive(timeout()):
                     received.append((message.sequence, message.tries))
-                    message.ack()
+                    acknowledgments.append(pool.submit(message.ack))
+            for each in acknowledgments:
+                each.result()
 
     with running_cluster() as cluster:
         async with Client(*cluster.urls, timeout=None) as client, asyncio.TaskGroup() as tasks:
