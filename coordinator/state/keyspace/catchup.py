@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 PASS_WATCHERS_MAX: Final = 256
 """Limit on the watchers served by one pass."""
+NEAR_REVISIONS: Final = 1000
+"""Watchers that are less far behind share their passes; see `LaggingWatchers.take`."""
 BATCH_BYTES_MAX: Final = 1 << 20
 """No further revision is added to a watch item that has reached this size."""
 
@@ -111,15 +113,21 @@ class LaggingWatchers:
                 for watcher in watchers:
                     self.add(watcher)
 
-    def take(self, first: int) -> list[Watcher]:
-        """Dequeue watchers for a pass; those before ``first``, the tail's start, go to `deep`."""
+    def take(self, first: int, last: int) -> list[Watcher]:
+        """Dequeue watchers for a pass over the tail, from ``first`` to ``last``.
+
+        Those before the tail go to `deep`. A pass starts at its oldest watcher, so it takes only
+        watchers that are about equally far behind. The others are first in the next pass.
+        """
         taken: list[Watcher] = []
         for watcher in tuple(islice(self._ready, PASS_WATCHERS_MAX)):
-            del self._ready[watcher]
             if watcher.next_revision < first:
                 self.deep[watcher] = None
-            else:
+            elif not taken or _magnitude(watcher, last) == _magnitude(taken[0], last):
                 taken.append(watcher)
+            else:
+                continue
+            del self._ready[watcher]
         return taken
 
     def take_for_fetch(self, first: int, last: int, prev_kv: bool) -> list[Watcher]:
@@ -179,6 +187,11 @@ class LaggingWatchers:
         for cohort in cohorts.values():
             _deliver(cohort, revision)
         return examined
+
+
+def _magnitude(watcher: Watcher, last: int) -> int:
+    """Return a number that rises by one whenever a watcher's backlog doubles."""
+    return (max(0, last - watcher.next_revision) // NEAR_REVISIONS).bit_length()
 
 
 def _match_revision(

@@ -107,6 +107,8 @@ class WatchHub:
         """Watchers that start at a future revision, by that revision."""
         self._lagging = LaggingWatchers()
         self._fetch: Fetch | None = None
+        self._fetches_oldest = False
+        """Whether the latest fetch was for the watcher that is furthest behind."""
         self._deliveries = 0
         """Number of deliveries in this turn."""
         self.derive: Callable[[Events], list[Event]] = lambda events: []
@@ -496,7 +498,7 @@ class WatchHub:
         called = self.listeners.call_due(max(1, budget // (2 * DELIVERY_EVENTS)))
         self._deliveries += called
         budget -= DELIVERY_EVENTS * called
-        while budget > 0 and (watchers := lagging.take(self._log.first)):
+        while budget > 0 and (watchers := lagging.take(self._log.first, self.revision)):
             budget -= lagging.feed(watchers, self._tail_events, following, self.revision, budget)
             budget -= DELIVERY_EVENTS * len(watchers)
             self._deliveries += len(watchers)
@@ -504,9 +506,14 @@ class WatchHub:
         self._end_all_compacted()
         if self._fetch is not None or not lagging.deep:
             return []
-        first = min(watcher.next_revision for watcher in lagging.deep)
+        # Fetches for the oldest position collect all other watchers on their way. Every second one
+        # is for the newest position, so that a short backlog does not wait for a long one.
+        self._fetches_oldest = not self._fetches_oldest
+        choose = min if self._fetches_oldest else max
+        first = choose(watcher.next_revision for watcher in lagging.deep)
         last = min(following(first - 1) + FETCH_REVISIONS_MAX, self._log.first) - 1
-        prev_kv = any(watcher.needs_prev_kv for watcher in lagging.deep)
+        served = (watcher for watcher in lagging.deep if first <= watcher.next_revision <= last)
+        prev_kv = any(watcher.needs_prev_kv for watcher in served)
         self._fetch = Fetch(first, last, prev_kv)
         return [self._fetch]
 
