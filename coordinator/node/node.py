@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from coordinator.node.opened import OpenedMember
     from coordinator.replica.replica import Replica
     from coordinator.state.domain import Domain
-    from coordinator.state.keyspace.records import Events
+    from coordinator.state.keyspace.records import Events, Row
     from coordinator.state.machine.machine import Machine
     from coordinator.state.permissions.audit_log import AuditRecord
     from coordinator.storage.backup import BackupStatus
@@ -500,6 +500,10 @@ class Node:
     async def old_values(self, wanted: list[tuple[int, int]]) -> list[bytes | None]:
         """Fetch old values by (mod_revision, sub); None for those that were compacted."""
         return await self._persistence.old_values(wanted)
+
+    async def old_revisions(self, first: int, last: int) -> tuple[list[Row], int]:
+        """Fetch the rows of past revisions; also return the last revision that they cover."""
+        return await self._persistence.old_revisions(first, last)
 
     async def audit_records(self, begins: list[int]) -> dict[int, AuditRecord]:
         """Fetch records of the audit log, by the first revision of each."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from coordinator.api.http.errors import error_headers
-from coordinator_sdk.errors import CoordinatorError, PermissionDenied, Unauthenticated
+from coordinator_sdk.errors import CoordinatorError, NoSpace, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 Header = tuple[bytes, bytes]
 JSON: Final = (b"content-type", b"application/json")
 TEXT: Final = (b"content-type", b"text/plain; charset=utf-8")
+_QUOTAS: Final = ("quota", "namespace", "prefix")
 
 
 class Problem(Enum):
@@ -107,6 +108,9 @@ def translated(error: CoordinatorError, status: int | None = None) -> Reply:
     if isinstance(error, Unauthenticated | PermissionDenied) and "field" not in error.details:
         reply = V2Error(Problem.UNAUTHORIZED, f"Insufficient credentials: {error.message}").reply(0)
         error = Unauthenticated(error.message)  # Every 401 needs a challenge.
+    elif isinstance(error, NoSpace) and error.details.get("limit") in _QUOTAS:
+        # After a status of 500 or more, etcd's clients drop the message, and try other members.
+        reply = refusal(HTTPStatus.FORBIDDEN, "Quota exceeded", error.message)
     elif status >= 500:
         reply = V2Error(Problem.INTERNAL, error.message).reply(0)
     else:

@@ -1,4 +1,4 @@
-"""Serve ``wait=true`` with an ordinary watch, whose events become v2 events."""
+"""Serve ``wait=true``: past events come from the history, and later ones from an ordinary watch."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from coordinator.api.http.streaming import HttpStream, StandsStill
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.reading import read_range
+from coordinator.server.etcd_v2 import history
 from coordinator.server.etcd_v2.callers import v2_credential
 from coordinator.server.etcd_v2.nodes import (
     Result,
@@ -26,7 +27,7 @@ from coordinator.server.etcd_v2.nodes import (
 from coordinator.server.etcd_v2.responses import Header, Problem, V2Error, json_line
 from coordinator.server.etcd_v2.tree import NODES_PER_TURN
 from coordinator.state.keyspace import USER
-from coordinator_sdk.errors import Compacted
+from coordinator_sdk.errors import Compacted, Stopping
 from coordinator_sdk.protocol.kv import Event, EventType, Range, Watch, WatchCancelled, WatchEvents
 from coordinator_sdk.protocol.requests import items_of
 
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
     from coordinator.api.login.caller import Caller
     from coordinator.server.etcd_v2.forms import Form
     from coordinator.server.serving import Serving
+    from coordinator_sdk.protocol.kv import KeyValue
 
 
 class Wait:
@@ -50,36 +52,38 @@ class Wait:
         self._form, self.headers = form, headers
         self._opened_at = serving.node.revision
         self._stream = HttpStream(serving.node, caller, serving.limits, items_of(Watch))
+        self._start = min(form.wait_index, (1 << 63) - 1) or self._opened_at + 1
+        self._past = self._past_results()
+        self._first: Result | None = None
 
     async def open(self, scope: Scope) -> None:
-        """Start the watch.
+        """Start the watch, and find the first past event.
 
         Raises:
-            V2Error: The history no longer has the requested index.
+            V2Error: The history no longer has the requested index, or is too costly to search.
             CoordinatorError: The caller lacks the permission, or has too many streams.
         """
-        serving, stream, keyspace = self._serving, self._stream, self._member.keyspace
+        serving, stream = self._serving, self._stream
         key, caller = key_of(self._form.path), stream.caller
-        start = min(self._form.wait_index, (1 << 63) - 1) or self._opened_at + 1
-        # An event's previous node is from the revision before it.
-        cleared = max(keyspace.compact_revision, keyspace.log.lost_until(start))
-        if start <= cleared:
-            cause = f"the requested history has been cleared [{cleared + 1}/{start}]"
-            raise V2Error(Problem.CLEARED, cause)
         stream.tls, stream.transport = tls_of(scope), transport_of(scope)
         if untrusted_account(self._member, caller):
             stream.buffers = serving.quotas.untrusted_buffers
         stream.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
         serving.admit_stream(stream, caller)
         try:
+            history.check_kept(self._member.keyspace, self._start)
             credential = v2_credential(scope, serving)
             if not is_basic(credential):
                 stream.authenticate(serving.authenticator, credential)
             end = end_of(key) if self._form.recursive else b""
+            start = max(self._start, self._opened_at + 1)
             serving.dispatcher.table[Watch](stream, 1, Watch(key, end, start, prev_kv=True))
             await stream.opened
-        except BaseException:
+            self._first = await anext(self._past, None)
+        except BaseException as error:
             self._close()
+            if isinstance(error, Compacted):
+                raise V2Error(Problem.CLEARED, error.message) from None
             raise
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -94,20 +98,46 @@ class Wait:
     def _close(self) -> None:
         self._serving.forget_stream(self._stream)
         self._stream.end()
+        del self._past  # It refers to this object, so only the garbage collector would free both.
 
     async def _lines(self) -> AsyncIterator[bytes]:
         """Yield the events. If the watch cannot continue, the body ends, and clients ask again."""
         with contextlib.suppress(Compacted):
-            async for item in self._stream.items():
-                is_cut_off = isinstance(item, StandsStill) and item.leaderless_ms
-                if is_cut_off or isinstance(item, WatchCancelled):
+            async for result in self._all_results():
+                yield json_line(result)
+                if not self._form.stream:
                     return
-                if isinstance(item, WatchEvents):
-                    async for result in self._results(item.events):
-                        yield json_line(result)
-                        if not self._form.stream:
-                            return
-                del item  # The next one may be hours away.
+                del result  # The next one may be hours away.
+        # python-etcd raises on an empty body, but tries another member if the connection ends.
+        if isinstance(self._stream.error, Stopping) and self._stream.transport is not None:
+            self._stream.transport.abort()
+
+    async def _all_results(self) -> AsyncIterator[Result]:
+        past = self._past
+        while self._first is not None:
+            yield self._first
+            if self._stream.error is not None:
+                return
+            self._first = await anext(past, None)
+        async for item in self._stream.items():
+            is_cut_off = isinstance(item, StandsStill) and item.leaderless_ms
+            if is_cut_off or isinstance(item, WatchCancelled):
+                return
+            if isinstance(item, WatchEvents):
+                async for result in self._results(item.events):
+                    yield result
+            del item  # The next one may be hours away.
+
+    async def _past_results(self) -> AsyncIterator[Result]:
+        """Yield the events before the watch; raise `Compacted` if too many refreshes come first."""
+        key, skipped = key_of(self._form.path), 0
+        end = end_of(key) if self._form.recursive else key + b"\0"
+        async for events in history.changes(self._member, key, end, self._start, self._opened_at):
+            if skipped > history.SKIPPED_MAX and self._first is None:
+                raise history.cleared_before(events[0].kv.mod_revision, self._start)
+            async for result in self._results(events):
+                yield result
+            skipped += len({event.kv.mod_revision for event in events})
 
     async def _results(self, events: list[Event]) -> AsyncIterator[Result]:
         removed_key, removed_at = b"", 0
@@ -122,11 +152,19 @@ class Wait:
             if event.type == EventType.PUT:
                 new = node_of(event.kv)
                 if new is not None and new.stored.action and self._is_visible(new, revision):
-                    yield new.writing(new.stored.action, event.prev_kv)
-            elif (old := node_of(event.prev_kv)) is not None:
+                    previous = await self._previous(event) if new.stored.replaces else None
+                    yield new.writing(new.stored.action, previous)
+            elif (old := node_of(await self._previous(event))) is not None:
                 removed_key, removed_at = key, revision
                 if self._is_visible(old, revision):
                     yield await self._removal(old, revision)
+
+    async def _previous(self, event: Event) -> KeyValue | None:
+        """Return the record that an event has replaced."""
+        if event.prev_kv is not None:
+            return event.prev_kv
+        before = Range(event.kv.key, revision=event.kv.mod_revision - 1)
+        return next(iter((await read_range(self._member, before)).kvs), None)
 
     def _is_visible(self, node: TreeNode, revision: int) -> bool:
         """As in etcd, hidden nodes below the watched one appear only in past events."""

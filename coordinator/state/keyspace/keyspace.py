@@ -15,16 +15,6 @@ from collections import deque
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from coordinator_sdk.protocol.kv import (
-    Event,
-    EventType,
-    KeyValue,
-    Range,
-    RangeResult,
-    Txn,
-    TxnResult,
-)
-
 from . import execute, refusals
 from .ages import RevisionAges
 from .history import TAIL_BYTES_MAX, RevisionLog, TimeIndex
@@ -41,6 +31,7 @@ from .records import (
     RowDigest,
     RowPosition,
     Version,
+    event_of,
     record_of,
     upper_bound,
 )
@@ -49,6 +40,15 @@ from .transaction import Transaction
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
+
+    from coordinator_sdk.protocol.kv import (
+        Event,
+        KeyValue,
+        Range,
+        RangeResult,
+        Txn,
+        TxnResult,
+    )
 
     from .published import PublishedSpace
 
@@ -375,12 +375,12 @@ class Keyspace:
             The events, and the values to fetch before they are complete.
         """
         past = PastEvents()
-        for mod_revision, sub, space, key, create_revision, version, lease, value in rows:
+        for row in rows:
+            mod_revision, sub, space, key, _, version, _, _ = row
             if mod_revision < self.compact_revision:
                 # Some of the rows may have been dropped already.
                 continue
-            kv = KeyValue(key, create_revision, mod_revision, version, lease, value)
-            event = Event(int(EventType.PUT if version else EventType.DELETE), kv)
+            event = event_of(row)
             past.add(space, event, sub)
             # The record before the first readable revision is itself not readable.
             if not prev_kv or version == 1 or mod_revision <= self.compact_revision:

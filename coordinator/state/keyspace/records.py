@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from coordinator_sdk.protocol.kv import FROM_KEY, Event, KeyValue
+from coordinator_sdk.protocol.kv import FROM_KEY, Event, EventType, KeyValue
 
 USER: Final = 0
 """The space of the keys that clients read and write."""
@@ -176,6 +176,13 @@ def row_of(space: int, sub: int, event: Event) -> Row:
         kv.lease,
         kv.value,
     )
+
+
+def event_of(row: Row) -> Event:
+    """The event that wrote a row, without the record before it."""
+    mod_revision, _, _, key, create_revision, version, lease, value = row
+    kv = KeyValue(key, create_revision, mod_revision, version, lease, value)
+    return Event(int(EventType.PUT if version else EventType.DELETE), kv)
 
 
 def rows_of(events: Events, first_sub: int = 0) -> list[Row]:

@@ -38,7 +38,7 @@ class Keys(httpx.AsyncClient):
         """Open a stream of events."""
         params = {"wait": True, "stream": True, **fields}
         async with self.stream("GET", path, params=params) as response:
-            assert response.status_code == 200
+            assert response.status_code == 200, await response.aread()
             yield (json.loads(line) async for line in response.aiter_lines())
 
 

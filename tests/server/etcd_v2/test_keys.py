@@ -10,10 +10,12 @@ from typing import Any
 import pytest
 
 from coordinator.api.login.caller import Caller
-from coordinator.server.etcd_v2.plans import UPDATED_MAX
+from coordinator.server.etcd_v2.forms import Form
+from coordinator.server.etcd_v2.plans import UPDATED_MAX, Plan
 from coordinator.server.etcd_v2.tree import LISTED_MAX
 from coordinator.state.keyspace import USER
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, LeaseRevoke, Put, Txn
+from coordinator_sdk.protocol.quotas import QuotaPut
 from tests.server.etcd_v2.client import Keys, next_change
 from tests.support.member import Running, few, running
 from tests.support.waiting import until
@@ -203,6 +205,26 @@ async def test_a_full_quota_allows_deletions(tmp_path: Path) -> None:
         answers = [await keys.ask("PUT", f"/{n}", value="x" * 200_000, ttl=500) for n in range(8)]
         assert "space" in answers[-1]["cause"]
         assert (await keys.ask("DELETE", "/0"))["action"] == "delete"
+
+
+async def test_a_full_prefix_quota_is_not_a_server_error(member: Running, keys: Keys) -> None:
+    """etcd's clients hide the message of a server error, and repeat the request elsewhere."""
+    await call(member, QuotaPut(prefix="/_v2/app/", max_bytes=1000))
+    await keys.put("/app/large", data={"value": "x" * 2000})  # The first excess may succeed.
+    response = await keys.put("/app/more", data={"value": "x" * 2000})
+    assert (response.status_code, response.json()["errorCode"]) == (403, 209)
+
+
+async def test_removing_an_empty_directory_spares_a_concurrent_key(
+    member: Running, keys: Keys
+) -> None:
+    """The deletion is planned before the key is written, as it can be on a lagging member."""
+    await keys.write("/jobs", dir=True)
+    plan = Plan(member.node.keyspace, Form("DELETE", "/jobs", dir=True), "/jobs")
+    deletion = plan.deletion(leaves_note=True)
+    await keys.write("/jobs/new", value="v")
+    await call(member, deletion)
+    assert await keys.names("/jobs") == ["/jobs/new"]
 
 
 async def test_waits_count_as_streams(tmp_path: Path) -> None:
