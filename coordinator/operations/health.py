@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -10,6 +11,7 @@ from fastapi import Query, Request, Response
 
 from coordinator import __version__
 from coordinator.api.http.lazy_routes import LazyRouter
+from coordinator.api.http.waiting import until_hang_up
 from coordinator.api.login.origin_check import is_this_machine
 from coordinator.metrics import CONTENT_TYPE, Metrics
 from coordinator.node.faults.serving import Cause
@@ -160,11 +162,18 @@ async def prestop(request: Request) -> Response:
     """Answer with an ``objection``, which is empty unless a stop would cost the majority.
 
     Only callers on the member's machine may ask. The request stops nothing, and affects only how
-    the other members answer it during the next ten seconds.
+    the other members answer it: while it is open, and for ten seconds after an approval.
     """
     if request.client is None or not is_this_machine(request.client.host):
         raise PermissionDenied("a stop can be announced only from the member's machine")
-    return _json({"objection": await request.app.state.pre_stop.objection()})
+    asking = asyncio.create_task(request.app.state.pre_stop.objection())
+    hang_up = asyncio.create_task(until_hang_up(request))
+    try:
+        await asyncio.wait((asking, hang_up), return_when=asyncio.FIRST_COMPLETED)
+        return _json({"objection": asking.result() if asking.done() else "the caller has left"})
+    finally:
+        asking.cancel()
+        hang_up.cancel()
 
 
 @router.get("/version", summary="Versions", operation_id="version")

@@ -1,16 +1,20 @@
 """Decides whether this member can stop without costing the cluster its majority.
 
 Several members may ask at once. Each first marks itself as leaving, and only then reads the status
-of the others, so of any two, at least one sees the other's mark. A member that is refused withdraws
-its mark, and its caller asks again after a random pause.
+of the others, so of any two, at least one sees the other's mark. Only an approval leaves the mark
+in place: it ends when a request is refused, or when its caller leaves. A refused caller asks again
+after a random pause.
 
-If all working voters want to stop, the whole cluster is being shut down, and nobody waits.
+If all working voters are leaving, the whole cluster is being shut down, and nobody waits. So that
+their requests overlap, a member that only such a shutdown could release is slow to refuse.
 One of only two voters does wait, because a cluster of three has two while a member is replaced.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
+import math
 from typing import TYPE_CHECKING, Final
 
 from coordinator.node.faults.serving import Cause
@@ -19,8 +23,12 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.node.peers.member_status import ReceivedStatus
 
+logger: Final = logging.getLogger("coordinator.prestop")
+
 MARK_SECONDS: Final = 10.0
-"""How long a mark outlives its request. The next request or the stop signal comes sooner."""
+"""How long a mark outlives its approval. The stop signal comes sooner."""
+OVERLAP_SECONDS: Final = 0.5
+"""How long a request waits for those of the other voters."""
 ANSWER_SECONDS: Final = 1.0
 POLL_SECONDS: Final = 0.02
 SILENT_SECONDS: Final = 10.0
@@ -36,32 +44,54 @@ class PreStop:
         self._node = node
         self._clock = asyncio.get_running_loop().time
         self._decision: asyncio.Task[str] | None = None
+        self._refused_at = -math.inf
 
     async def objection(self) -> str:
-        """Announce the stop to the other members; return why it must wait, or an empty string."""
-        if self._decision is None or self._decision.done():
+        """Announce the stop to the other members; return why it must wait, or an empty string.
+
+        Canceling the call withdraws the announcement.
+        """
+        statuses = self._node.cluster.statuses
+        if self._decision is None or not statuses.stop_requests:
             self._decision = asyncio.create_task(self._decide())
-        return await asyncio.shield(self._decision)
+        statuses.stop_requests += 1
+        try:
+            objection = await asyncio.shield(self._decision)
+        except asyncio.CancelledError:
+            logger.info("a stop of this member was announced, but the caller has left")
+            raise
+        finally:
+            statuses.stop_requests -= 1
+            if not statuses.stop_requests:  # The others may approve stops from now on.
+                self._decision.cancel()
+        now = self._clock()
+        if not objection:
+            logger.info("a stop of this member was announced, and is approved")
+        elif now > self._refused_at + MARK_SECONDS:  # A waiting caller keeps asking.
+            logger.warning("a stop of this member was announced, and must wait: %s", objection)
+        statuses.leaving_until = 0.0 if objection else now + MARK_SECONDS
+        self._refused_at = now if objection else -math.inf
+        return objection
 
     async def _decide(self) -> str:
-        node, statuses = self._node, self._node.cluster.statuses
-        if node.cluster.engine != "raft":
-            return ""
-        statuses.wants_stop_until = statuses.leaving_until = self._clock() + MARK_SECONDS
-        if not self._is_working_voter():
-            return ""
-        applied = node.machine.index
-        answers = await self._ask_voters()
-        staying = {member: each for member, each in answers.items() if _can_carry_on(each, applied)}
-        voters = node.machine.conf_state.voters
-        majority = len(voters) // 2 + 1
-        remaining = _largest_following(staying)
-        if node.serving.cause is None:  # A voter that has not answered may then only be slow.
-            answers = self._statuses_since(self._clock() - SILENT_SECONDS)
-        if remaining >= majority or not _has_majority_to_protect(answers, majority):
-            return ""
-        statuses.leaving_until = 0.0
-        return f"without this member, only {remaining} of {len(voters)} voters would be serving"
+        node, deadline = self._node, self._clock() + OVERLAP_SECONDS
+        while node.cluster.engine == "raft" and self._is_working_voter():
+            applied = node.machine.index
+            answers = await self._ask_voters()
+            leaving = {member for member, each in answers.items() if each.is_leaving}
+            able = {member: each for member, each in answers.items() if _is_able(each, applied)}
+            voters = node.machine.conf_state.voters
+            majority = len(voters) // 2 + 1
+            remaining = _largest_following({each: able[each] for each in able.keys() - leaving})
+            if node.serving.cause is None:  # A voter that has not answered may then only be slow.
+                answers = self._statuses_since(self._clock() - SILENT_SECONDS)
+            if remaining >= majority or not _has_majority_to_protect(answers, leaving, majority):
+                break
+            # If only the others' marks are in the way, keeping this one would block them in turn.
+            if _largest_following(able) >= majority or self._clock() > deadline:
+                serving = f"{remaining} of {len(voters)} voters would be serving"
+                return f"without this member, only {serving}"
+        return ""
 
     def _is_working_voter(self) -> bool:
         """Whether this member counts toward a majority, which it also does during an election."""
@@ -96,10 +126,12 @@ class PreStop:
             await asyncio.sleep(POLL_SECONDS)
 
 
-def _has_majority_to_protect(peers: dict[int, ReceivedStatus], majority: int) -> bool:
+def _has_majority_to_protect(
+    peers: dict[int, ReceivedStatus], leaving: set[int], majority: int
+) -> bool:
     """Whether a majority works, including this member, and part of it is meant to stay."""
-    working = [each for each in peers.values() if not _is_broken(each)]
-    return 1 + len(working) >= majority and not all(each.wants_stop for each in working)
+    working = {member for member, each in peers.items() if not _is_broken(each)}
+    return 1 + len(working) >= majority and not working <= leaving
 
 
 def _is_broken(peer: ReceivedStatus) -> bool:
@@ -107,13 +139,12 @@ def _is_broken(peer: ReceivedStatus) -> bool:
     return has_fault or peer.status.differs_from != 0
 
 
-def _can_carry_on(peer: ReceivedStatus, applied: int) -> bool:
-    """Whether a member serves, has nearly caught up with an index, and is not about to stop."""
+def _is_able(peer: ReceivedStatus, applied: int) -> bool:
+    """Whether a member serves, and has nearly caught up with an index."""
     return (
         peer.status.leader != 0
         and peer.status.applied_index >= applied - LAG_ENTRIES
         and not _is_broken(peer)
-        and not peer.is_leaving
     )
 
 

@@ -72,7 +72,7 @@ class StatusReply(Struct, array_like=True, gc=False):
     Attributes:
         findings: The problems local to the sender.
         reached: The members that it can send to; None before release 0.13.0.
-        wants_stop: Whether it is stopping, or waiting until it may.
+        wants_stop: The same as ``is_leaving``. Release 0.13.0 also sets it after refusing a stop.
         is_leaving: Whether it may stop at any moment.
     """
 

@@ -2,20 +2,22 @@
 
 import asyncio
 import json
+import logging
 
+import msgspec
 import pytest
 
+from coordinator.node.peers.member_status import StatusExchange
 from tests.support.cluster import together
 from tests.support.member import Running
-from tests.support.waiting import PATIENCE_SECONDS, poll
-
-pytestmark = pytest.mark.medium
+from tests.support.waiting import PATIENCE_SECONDS, poll, until
 
 
 async def may_stop(member: Running) -> bool:
     return not json.loads((await member.request("POST", "/prestop")).body)["objection"]
 
 
+@pytest.mark.medium
 async def test_a_member_that_is_sending_its_clients_away_counts_as_gone(tmp_path, monkeypatch):
     began, may_end = asyncio.Event(), asyncio.Event()
 
@@ -35,8 +37,63 @@ async def test_a_member_that_is_sending_its_clients_away_counts_as_gone(tmp_path
             may_end.set()
 
 
+@pytest.fixture
+async def survivors(tmp_path):
+    """Return the two running members of a cluster of three."""
+    async with together(tmp_path) as cluster:
+        lost = cluster.follower()
+        first, second = (each for name, each in cluster.members.items() if name != lost)
+        cluster.members[lost].server.stop()
+        await cluster.members[lost].task
+        await cluster.members[lost].node.stop()
+        await until(lambda: len(first.node.cluster.reachable_members()) == 1)
+        await until(lambda: len(second.node.cluster.reachable_members()) == 1)
+        yield first, second
+
+
+@pytest.mark.medium
+async def test_a_refused_stop_approves_no_other(survivors, caplog):
+    """Each member logs its refusal once, however often it is asked."""
+    for member in survivors * 2:
+        assert not await may_stop(member)
+    assert len([each for each in caplog.records if "prestop" in each.name]) == 2
+
+
+@pytest.mark.medium
+async def test_an_interrupted_caller_approves_no_other_stop(survivors, monkeypatch):
+    first, second = survivors
+    statuses = first.node.cluster.statuses
+    with monkeypatch.context() as patch:
+        patch.setattr("coordinator.operations.pre_stop.OVERLAP_SECONDS", 10 * PATIENCE_SECONDS)
+        _, writer = await asyncio.open_connection("127.0.0.1", first.port)
+        writer.write(b"POST /prestop HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await until(lambda: statuses.stop_requests)
+        writer.close()
+        await until(lambda: not statuses.stop_requests)
+    assert not await may_stop(second)
+
+
+@pytest.mark.medium
+async def test_a_stop_that_an_older_member_has_refused_approves_no_other(survivors, monkeypatch):
+    """Release 0.13.0 keeps reporting that it wants to stop."""
+    receive = StatusExchange.receive
+
+    def receive_older(self, member, reply):
+        receive(self, member, msgspec.structs.replace(reply, wants_stop=True))
+
+    monkeypatch.setattr(StatusExchange, "receive", receive_older)
+    assert not await may_stop(survivors[0])
+
+
+@pytest.mark.medium
+async def test_callers_that_wait_together_are_all_approved(survivors):
+    await asyncio.gather(*(poll(lambda member=member: may_stop(member)) for member in survivors))
+
+
 @pytest.mark.asyncio(loop_scope="module")
-async def test_only_a_local_caller_announces_a_stop(member, monkeypatch):
-    assert await may_stop(member)
+async def test_only_a_local_caller_announces_a_stop(member, monkeypatch, caplog):
+    with caplog.at_level(logging.INFO, "coordinator.prestop"):
+        assert await may_stop(member)
+    assert [each.levelname for each in caplog.records if "prestop" in each.name] == ["INFO"]
     monkeypatch.setattr("coordinator.operations.health.is_this_machine", lambda _: False)
     assert (await member.request("POST", "/prestop")).status == 403

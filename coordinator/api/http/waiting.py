@@ -128,10 +128,15 @@ class Wait(HttpStream):
 
     async def notice_hang_up(self, request: Request) -> None:
         """End the wait once the client has closed its connection."""
-        while (await request.receive())["type"] != "http.disconnect":
-            pass
+        await until_hang_up(request)
         self.has_hung_up = True
         self.stop(Unavailable("the client has closed its connection"))
+
+
+async def until_hang_up(request: Request) -> None:
+    """Return once the client has closed its connection."""
+    while (await request.receive())["type"] != "http.disconnect":
+        pass
 
 
 @contextlib.asynccontextmanager

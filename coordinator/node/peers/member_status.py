@@ -31,7 +31,6 @@ class ReceivedStatus:
         round_trip: How many seconds the member took to answer.
         findings: The problems that the member reports about itself.
         reached: The members that it can send to; None if it does not say.
-        wants_stop: Whether it is stopping, or waiting until it may.
         is_leaving: Whether it may stop at any moment.
     """
 
@@ -40,7 +39,6 @@ class ReceivedStatus:
     round_trip: float
     findings: list[ClusterFinding]
     reached: list[int] | None
-    wants_stop: bool
     is_leaving: bool
 
 
@@ -57,9 +55,9 @@ class StatusExchange:
         status: Returns the status of this member; None until it is set.
         findings: Problems of this member alone, not of the whole cluster.
         reached: Returns the members that this one can send to.
-        wants_stop_until: Until this time, the member reports that it wants to stop.
-        leaving_until: Until this time, it reports that it may stop at any moment.
-        is_stopping: Whether its shutdown has begun, which implies both.
+        stop_requests: The number of callers that are asking whether the member may stop.
+        leaving_until: Until this time, an approved stop may begin.
+        is_stopping: Whether its shutdown has begun.
     """
 
     def __init__(
@@ -75,7 +73,7 @@ class StatusExchange:
         self.status: Callable[[], ClusterStatusResult] | None = None
         self.findings: list[ClusterFinding] = []
         self.reached: Callable[[], list[int]] = list
-        self.wants_stop_until = 0.0
+        self.stop_requests = 0
         self.leaving_until = 0.0
         self.is_stopping = False
 
@@ -108,14 +106,15 @@ class StatusExchange:
     def answer(self, member: int, request: StatusRequest) -> None:
         """Send a member the status of this one."""
         if self.status is not None:
-            now = self._clock()
+            is_approved = self._clock() < self.leaving_until
+            is_leaving = self.is_stopping or is_approved or self.stop_requests > 0
             reply = StatusReply(
                 request.call,
                 self.status(),
                 self.findings,
                 self.reached(),
-                wants_stop=self.is_stopping or now < self.wants_stop_until,
-                is_leaving=self.is_stopping or now < self.leaving_until,
+                wants_stop=is_leaving,
+                is_leaving=is_leaving,
             )
             self._outbox.reply_status(member, reply)
 
@@ -137,6 +136,5 @@ class StatusExchange:
             round_trip,
             reply.findings,
             reply.reached,
-            reply.wants_stop,
             reply.is_leaving,
         )
