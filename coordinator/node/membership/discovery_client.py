@@ -7,6 +7,7 @@ refused an anonymous request, and only over TLS or loopback. Redirects are never
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import http.client
 import json
@@ -17,7 +18,7 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from coordinator.config import Address, ConfigError
 from coordinator.net.lookups import resolve
@@ -58,19 +59,19 @@ class DiscoveryClient:
     """Sends requests to one server.
 
     Args:
-        endpoint: The server's URL.
+        endpoint: The server's URL. An etcd discovery service gets its user and password, if any.
         ca_file: CAs to trust in addition to the system's and those of the environment.
         content_type: The type of the requests' bodies.
     """
 
     def __init__(self, endpoint: str, ca_file: str = "", content_type: str = _JSON) -> None:
         self._content_type = content_type
-        self.endpoint = endpoint
         self._url = urlsplit(endpoint)
+        self.endpoint = self._url._replace(netloc=self._url.netloc.rpartition("@")[2]).geturl()
         self._ca_file = ca_file
         self._tls = self._context(TLS()) if self._url.scheme == "https" else None
         self._certificate_tls: ssl.SSLContext | None = None
-        self._bearer = ""
+        self._authorization = ""
 
     async def request(self, method: str, target: str, body: bytes) -> tuple[int, Any]:
         """Return the status and the JSON body of the answer, after logging in if necessary.
@@ -83,8 +84,18 @@ class DiscoveryClient:
         status, answer = await self._send(method, target, body, self._content_type)
         if status not in _REFUSED:
             return status, answer
-        self._bearer = ""
-        credential = self._credential(error_message(answer) or f"status {status}")
+        self._authorization = ""
+        refusal = error_message(answer) or f"status {status}"
+        if self._tls is None and not Address("http", self._url.hostname or "", 0).is_loopback:
+            raise ValueError(f"{refusal}; credentials are sent only over https or loopback")
+        if self._url.username and self._content_type != _JSON:
+            pair = unquote(f"{self._url.username}:{self._url.password or ''}")
+            self._authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
+            status, answer = await self._send(method, target, body, self._content_type)
+            if status not in _REFUSED:
+                return status, answer
+            self._authorization, refusal = "", "the user and password of the URL were refused"
+        credential = self._credential(refusal)
         bearer: object
         if isinstance(credential, Password):
             login = json.dumps({"user": credential.user, "password": credential.password})
@@ -99,13 +110,11 @@ class DiscoveryClient:
         # The error of http.client for an invalid header would put the secret into the log.
         if not isinstance(bearer, str) or not bearer.strip().isprintable():
             raise ValueError("the API key or token must be a single line of text")
-        self._bearer = bearer.strip()
+        self._authorization = f"Bearer {bearer.strip()}"
         return await self._send(method, target, body, self._content_type)
 
     def _credential(self, refusal: str) -> Credential:
-        """Return the credential of the environment, if it may be sent to this server."""
-        if self._tls is None and not Address("http", self._url.hostname or "", 0).is_loopback:
-            raise ValueError(f"{refusal}; credentials are sent only over https or loopback")
+        """Return the credential of the environment."""
         credential = credential_of(os.environ)
         if credential is None:
             needed = "discovery:join" if self._content_type == _JSON else "access to the token"
@@ -118,16 +127,16 @@ class DiscoveryClient:
         """Send a request; if it is refused, send it again with the client certificate, if any."""
         request = partial(_request, self.endpoint, method, target, body, content_type=content_type)
         if self._tls is None or not (certificate := os.environ.get(CERT_VARIABLE)):
-            return await request(self._tls, self._bearer)
+            return await request(self._tls, self._authorization)
         # A server that requires a certificate refuses by an alert, or by closing the connection.
         with contextlib.suppress(ssl.SSLError, ConnectionResetError, BrokenPipeError):
             if self._certificate_tls is None:
-                status, answer = await request(self._tls, self._bearer)
+                status, answer = await request(self._tls, self._authorization)
                 if status not in _REFUSED:
                     return status, answer
         key = os.environ.get(KEY_VARIABLE) or None
         tls = self._certificate_tls or self._context(TLS(cert=certificate, key=key))
-        response = await request(tls, self._bearer)
+        response = await request(tls, self._authorization)
         self._certificate_tls = tls
         return response
 
@@ -154,7 +163,7 @@ async def _request(
     target: str,
     body: bytes,
     tls: ssl.SSLContext | None,
-    bearer: str = "",
+    authorization: str = "",
     content_type: str = _JSON,
 ) -> tuple[int, Any]:
     """Make one HTTP request on a new connection; return the status and the JSON body."""
@@ -168,7 +177,7 @@ async def _request(
         duplicate = connected.dup()
         executor = ThreadPoolExecutor(1, "discovery")
         exchange = executor.submit(
-            _exchange, duplicate, parts, method, target, body, tls, bearer, content_type
+            _exchange, duplicate, parts, method, target, body, tls, authorization, content_type
         )
         exchange.add_done_callback(lambda _: duplicate.close())
         executor.shutdown(wait=False)
@@ -193,14 +202,14 @@ def _exchange(
     target: str,
     body: bytes,
     tls: ssl.SSLContext | None,
-    bearer: str,
+    authorization: str,
     content_type: str,
 ) -> tuple[int, bytes]:
     """Send a request on a connected socket, and return the status and the body. Blocks."""
     host = url.netloc.rpartition("@")[2]
     headers = {"Host": host, "Connection": "close", "Content-Type": content_type}
-    if bearer:
-        headers["Authorization"] = f"Bearer {bearer}"
+    if authorization:
+        headers["Authorization"] = authorization
     connected.setblocking(True)
     if url.scheme == "https" and tls is not None:
         connected = tls.wrap_socket(connected, server_hostname=url.hostname)

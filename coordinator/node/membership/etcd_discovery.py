@@ -64,8 +64,9 @@ class EtcdDiscovery:
 
     def __init__(self, url: str, name: str, peer_urls: Sequence[str], ca_file: str = "") -> None:
         parts = urlsplit(url)
-        self._endpoint = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
-        self._client = DiscoveryClient(self._endpoint, ca_file, "application/x-www-form-urlencoded")
+        server = f"{parts.scheme}://{parts.netloc}"
+        self._client = DiscoveryClient(server, ca_file, "application/x-www-form-urlencoded")
+        self._endpoint = self._client.endpoint
         self._path = quote(parts.path.rstrip("/"), safe="/%")
         # Members may reach the service by different hosts and prefixes, but need the same ids.
         self._token = self._path.rpartition("/")[2]
@@ -156,6 +157,11 @@ class EtcdDiscovery:
             return _Node()
         if status >= 500 or status in (401, 403, 408, 429):
             raise ValueError(f"it responded with status {status}")
+        if 300 <= status < 400:
+            raise self._refusal(
+                f"it responded with a redirect (status {status}), which members do not follow; "
+                "set --discovery to the URL that it leads to"
+            )
         try:
             return msgspec.convert(fields.get("node"), _Node)
         except msgspec.ValidationError:
