@@ -17,8 +17,10 @@ from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.login.authentication import now_ms
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh
+from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.calls import CallHandler
-from coordinator_sdk.errors import CoordinatorError, Unavailable
+from coordinator.server.etcd.errors import StatusError
+from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.cluster import LeaderMove
 
 if TYPE_CHECKING:
@@ -122,7 +124,8 @@ class AuthorizedCall(CallHandler):
         if outlives_token and self._keys.was_removed(call.caller.kid):
             # Every rotation ends this way. etcd's Go client gives up a canceled watch, but after
             # this status it logs in again and resumes.
-            call.fail(0, Unavailable("the token's signing key was removed; log in again"))
+            message = "the token's signing key was removed; log in again"
+            call.fail(0, StatusError(Code.UNAVAILABLE, message))
             return
         try:
             if not outlives_token:

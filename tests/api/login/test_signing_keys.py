@@ -20,6 +20,7 @@ from coordinator.api.login.credentials.external_issuers import ExternalIssuer
 from coordinator.api.login.credentials.reloader import REFRESH_MS
 from coordinator.config.issuers import IssuerSettings
 from coordinator.server.etcd import authorization
+from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator_sdk import Client, Password
 from coordinator_sdk.protocol.auth import Reauthenticate
 from coordinator_sdk.protocol.frames import Failure
@@ -154,6 +155,7 @@ async def test_a_stream_outlives_its_token_but_not_its_key(
         with pytest.raises(grpc.aio.AioRpcError) as ended:
             await call.read()
         assert ended.value.code() == grpc.StatusCode.UNAVAILABLE  # Clients resume after it.
+        assert ended.value.details() != TIMED_OUT
         assert not calls
 
 
