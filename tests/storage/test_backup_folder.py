@@ -115,7 +115,7 @@ def test_a_cluster_that_is_emptied_again_and_again_keeps_few_backups(tmp_path, r
 
 def test_the_backup_with_the_most_data_outlasts_later_resets(tmp_path):
     """What counts is the revision before a reset, not the one that the cluster reaches after it."""
-    revisions = [90, 1, 40, 30, 35, 2, *range(3, 120, 10)]
+    revisions = [90, 1, 40, 30, *range(100, 110)]
     for seconds, revision in enumerate(revisions):
         now_ms = NOON_MS + 1000 * seconds
         (tmp_path / backup_name(7, now_ms, revision)).touch()
@@ -123,4 +123,4 @@ def test_the_backup_with_the_most_data_outlasts_later_resets(tmp_path):
         for backup in expired_backups(backups, BackupRetention(count=3), now_ms):
             backup.path.unlink()
     kept = [backup.revision for backup in list_backups(tmp_path, 7)]
-    assert 90 in kept
+    assert kept == [1, 30, 40, 90, 107, 108, 109]
