@@ -12,10 +12,10 @@ import httpx
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import REMEDY
 from coordinator_sdk import Client
-from coordinator_sdk.errors import NotApplied
 from coordinator_sdk.testing import ClusterProcess
 from tests.recovery.application import Application
 from tests.recovery.journal import Write
+from tests.support.application_role import when_healthy
 from tests.support.ctl import Ctl
 from tests.support.processes import START_SECONDS, start
 from tests.support.waiting import poll, until
@@ -115,7 +115,7 @@ class Operator:
         member.kill()
         async with self._client() as client:
             [old] = [each for each in await client.cluster.members() if each.name == member.name]
-            await _when_healthy(lambda: client.cluster.remove_member(old.member))
+            await when_healthy(lambda: client.cluster.remove_member(old.member))
         await self.add(member)
 
     async def add(self, member):
@@ -123,7 +123,7 @@ class Operator:
         member.wipe()
         async with self._client() as client:
             urls = [member.peer_url]
-            await _when_healthy(lambda: client.cluster.add_member(urls, promote_when_ready=True))
+            await when_healthy(lambda: client.cluster.add_member(urls, promote_when_ready=True))
             present = [each for each in self.cluster.members if each.is_running or each is member]
             peers = ",".join(f"{each.name}={each.peer_url}" for each in present)
             set_flag(member, "--initial-cluster", peers)
@@ -159,19 +159,6 @@ class Operator:
 def set_flag(member, flag, value):
     """Change one of a member's flags for its next start."""
     member.options[member.options.index(flag) + 1] = value
-
-
-async def _when_healthy(change):
-    """Repeat a change of members, which the leader refuses while it has not heard from them."""
-
-    async def is_accepted():
-        try:
-            await change()
-        except NotApplied:
-            return False
-        return True
-
-    await poll(is_accepted, interval=0.5, deadline=START_SECONDS)
 
 
 async def _refuses(member) -> bool:

@@ -1,11 +1,13 @@
-"""The user and the role that the production guide gives an application."""
+"""The user and the role of an application, and changes of members."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
-from coordinator_sdk import Client, Password
+from coordinator_sdk import Client, NotApplied, Password
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.support.processes import START_SECONDS, start
 from tests.support.waiting import poll
@@ -25,6 +27,19 @@ async def add_application(url: str, namespace: str = "shop") -> dict[str, Any]:
     return {"auth": Password(USER, PASSWORD), "namespace": namespace}
 
 
+async def when_healthy(change: Callable[[], Awaitable[object]]) -> None:
+    """Repeat a change of members, which the leader refuses while it has not heard from them."""
+
+    async def is_accepted() -> bool:
+        try:
+            await change()
+        except NotApplied:
+            return False
+        return True
+
+    await poll(is_accepted, interval=0.5, deadline=START_SECONDS)
+
+
 async def grow(cluster: ClusterProcess, root: Client, to: int) -> None:
     """Add members one by one; each becomes a voter by itself once it has caught up."""
 
@@ -33,7 +48,8 @@ async def grow(cluster: ClusterProcess, root: Client, to: int) -> None:
 
     while len(cluster.members) < to:
         joiner = cluster.joiner()
-        await root.cluster.add_member([joiner.peer_url], promote_when_ready=True)
+        add = partial(root.cluster.add_member, [joiner.peer_url], promote_when_ready=True)
+        await when_healthy(add)
         await start(joiner)
         await poll(all_vote, interval=0.05, deadline=START_SECONDS)
 
@@ -52,8 +68,7 @@ async def remove_newest_as_leader(cluster: ClusterProcess, root: Client) -> None
     member = cluster.members[-1]
     id = await id_of(root, member)
     await root.cluster.move_leader(id)
-    after = await root.cluster.remove_member(id)
-    assert id not in [each.member for each in after.members]
+    await when_healthy(partial(root.cluster.remove_member, id))
     await asyncio.to_thread(member.wait_until_ended, START_SECONDS)
     assert "was removed from the cluster" in member.output()
     cluster.remove(member)

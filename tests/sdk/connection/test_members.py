@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from tests.support.application_role import (
     grow,
     id_of,
     remove_newest_as_leader,
+    when_healthy,
 )
 from tests.support.processes import running
 
@@ -87,7 +89,7 @@ async def test_a_cluster_grows_and_shrinks_under_load(tmp_path: Path) -> None:
                 first_id = await id_of(root, first)
                 cluster.remove(first)
                 await load.goes_on()
-                await root.cluster.remove_member(first_id)
+                await when_healthy(partial(root.cluster.remove_member, first_id))
                 await load.goes_on()
                 load.stop()
             left = await root.cluster.members()
@@ -96,6 +98,25 @@ async def test_a_cluster_grows_and_shrinks_under_load(tmp_path: Path) -> None:
             kept = await client.kv.get(KEY)
             assert kept is not None
             assert kept.value == str(load.written).encode()
+
+
+@pytest.mark.own_authentication
+async def test_an_application_outlives_all_the_members_that_it_was_given(tmp_path: Path) -> None:
+    """The three members crash one after another, and each is replaced at a new address."""
+    async with running(tmp_path, 3) as cluster:
+        application = await add_application(cluster.url)
+        async with (
+            Client(cluster.url, **application) as client,
+            Client(cluster.url, auth=ROOT) as root,
+            client.locks.lock("stock", ttl=60) as lock,
+        ):
+            # Its own member goes last, because the greeting after a failover lists the members too.
+            for member in sorted(cluster.members, key=lambda each: each.url == client.endpoint):
+                member_id = await id_of(root, member)
+                cluster.remove(member)
+                await client.kv.put(KEY, "failed over", guard=lock)
+                await when_healthy(partial(root.cluster.remove_member, member_id))
+                await grow(cluster, root, 3)
 
 
 async def test_leadership_moves_on_request(tmp_path: Path) -> None:
