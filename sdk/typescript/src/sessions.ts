@@ -109,7 +109,8 @@ export class RenewedSession implements Session {
 
   get alive(): boolean {
     if (!this.#loss && now() >= this.#deadline) {
-      this.lose(this.#refusal || this.#explainSilence());
+      if (this.connection._awaitsToken) this.lose(`the token function has not returned a token, and ${this.#explainSilence()}`);
+      else this.lose(this.#refusal || this.#explainSilence());
     }
     return !this.#loss;
   }

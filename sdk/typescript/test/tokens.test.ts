@@ -54,6 +54,19 @@ for (const [title, failure] of Object.entries(FAILURES)) {
   });
 }
 
+test("a lock that is lost for lack of a token names the token function", async (t) => {
+  const { issue, revoke } = await openIssuer(t);
+  let isDown = false;
+  const client = await open(t, { token: () => (isDown ? assert.fail() : issue()) });
+  const holding = client.locks.request(unique(), { ttlMs: 4000 }, async ({ signal }) => {
+    isDown = true;
+    await revoke();
+    await until(() => signal.aborted);
+    isDown = false;
+  });
+  await assert.rejects(holding, { code: "lock_lost", message: /token function/ });
+});
+
 test("a token function that is always wrong is refused", async (t) => {
   await assert.rejects(open(t, { token: () => "wrong" }), { code: "unauthenticated" });
 });

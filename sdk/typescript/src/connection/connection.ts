@@ -247,6 +247,11 @@ export class Connection {
     return new CoordinatorError("connect_failed", message, { endpoints: this.endpoints }, { cause: this.#error });
   }
 
+  /** Whether the token function has failed or hangs. @internal */
+  get _awaitsToken(): boolean {
+    return this.#authentication.awaitsToken;
+  }
+
   /** Call `listener` when `state` or `error` changes, or the member finds a leader. Returns how to stop that. */
   subscribe(listener: () => void): () => void {
     this.#listeners.add(listener);
