@@ -58,6 +58,8 @@ def test_nothing_shows_before_the_login(tab: Tab) -> None:
     tab.page.goto(f"{tab.url}/#/locks")
     expect(tab.page.get_by_role("dialog", name="Log in")).to_be_visible()
     tab.lacks("nightly")
+    for _ in range(3):  # The form cannot be dismissed.
+        tab.page.keyboard.press("Escape")
     log_in(tab, "viewer", "wrong")
     expect(tab.page.get_by_role("alert")).to_contain_text("authentication failed")
     expect(tab.page.get_by_role("alert")).not_to_contain_text("etcdserver")

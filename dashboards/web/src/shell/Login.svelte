@@ -20,7 +20,13 @@
   }
 </script>
 
-<dialog {@attach modal} aria-labelledby="login-title" oncancel={(event) => event.preventDefault()}>
+<!-- A browser may close the dialog at a repeated Escape, even if that is canceled. -->
+<dialog
+  {@attach modal}
+  aria-labelledby="login-title"
+  oncancel={(event) => event.preventDefault()}
+  onclose={(event) => modal(event.currentTarget)}
+>
   <form onsubmit={submit}>
     <h2 id="login-title">Log in to {location.host}</h2>
     <Field autocomplete="username" autocapitalize="none" required bind:value={user}>User</Field>
