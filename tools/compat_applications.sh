@@ -3,6 +3,7 @@
 #   compat_applications.sh FOLDER [NAME...]     those made for etcd, 1.9 GB, or those that are named
 # The agent's tests need: consul consul-node consul-python dig haproxy prometheus-consul traefik
 # The tests of deploy/systemd need: sshd
+# The tests of Firefox and of OpenID Connect need: geckodriver oidc-provider
 # A program that can't be fetched is reported, and the exit status is 1.
 set -eu
 
@@ -70,10 +71,12 @@ for name in $names; do
     dig) make_one dig from_debian bind9-dnsutils bind9-libs libfstrm0 libjemalloc2 libjson-c5 liblmdb0 \
         libmaxminddb0 libprotobuf-c1 libuv1 ;;
     dynamo) make_one dynamo from_pypi ai-dynamo-runtime==1.6.1 ;;
+    geckodriver) make_one geckodriver from_conda_forge geckodriver=0.37.1 ;;
     haproxy) make_one haproxy from_debian haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 ;;
     kubernetes) make_one kubernetes from_conda_forge kubernetes-server ;;
     mooncake) make_one mooncake with_verbs mooncake-transfer-engine-non-cuda==0.3.13.post1 ;;
     node) make_one node from_npm etcd3@1.1.2 ;;
+    oidc-provider) make_one oidc-provider from_npm oidc-provider@9.16.1 ;;
     patroni) make_one patroni from_pypi "patroni[etcd3]==4.1.5" psycopg2-binary ;;
     # Debian's build, which compat_clients.sh puts into FOLDER/prometheus, has no consul_sd_configs.
     prometheus-consul) make_one prometheus-consul from_conda_forge prometheus ;;
