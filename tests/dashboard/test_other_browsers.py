@@ -10,7 +10,7 @@ import pytest
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, running, running_cluster
 from tests.dashboard.contents import HOSTILE, Contents
-from tests.dashboard.test_pages import PLACES
+from tests.dashboard.places import PLACES
 from tests.dashboard.webdriver import ENTER, ESCAPE, Window, firefox, webkit
 from tests.support.nodejs import bundle, install_client
 from tests.support.waiting import block_until

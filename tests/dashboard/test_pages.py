@@ -15,25 +15,12 @@ from coordinator_sdk import NewMessage
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess
-from tests.dashboard.browser import WEB, Tab, tab_of
+from tests.dashboard.browser import Tab, tab_of
 from tests.dashboard.contents import HOSTILE, Contents
+from tests.dashboard.places import PANELS, PLACES
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
-PANELS = sorted(folder.name for folder in (WEB / "src" / "panels").iterdir())
-PLACES: list[tuple[str, ...]] = [
-    *((panel,) for panel in PANELS),
-    ("services", "orders"),
-    ("keys", "key", "config/billing"),
-    ("keys", "hex", "ff00"),
-    ("topics", "orders.created"),
-    ("schedules", "reports"),
-    ("locks", "nightly"),
-    ("semaphores", "gpu"),
-    ("jobs", "schema-7"),
-    ("latches", "warm"),
-    ("config", "checkout"),
-]
 THEMES = ("light", "dark")
 
 

@@ -62,9 +62,10 @@ test("a lock that is lost for lack of a token names the token function", async (
     isDown = true;
     await revoke();
     await until(() => signal.aborted);
-    isDown = false;
   });
   await assert.rejects(holding, { code: "lock_lost", message: /token function/ });
+  isDown = false;
+  await client.kv.put(unique(), "recovered");
 });
 
 test("a token function that is always wrong is refused", async (t) => {
