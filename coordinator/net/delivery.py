@@ -1,4 +1,4 @@
-"""Asks the kernel how much output has reached the other side, and whether that side has left.
+"""Asks the kernel how much of a connection's output has reached the other side.
 
 The kernel buffers megabytes, and accepts more only after a large part of them has left. A slow
 reader can therefore make progress for many seconds without the transport noticing.
@@ -6,12 +6,9 @@ reader can therefore make progress for many seconds without the transport notici
 
 import asyncio
 import contextlib
-import fcntl
-import select
 import socket
 import struct
 import sys
-import termios
 from typing import Final, NamedTuple
 
 _TCP_INFO: Final = struct.Struct("=44xI72xQ")
@@ -37,10 +34,3 @@ def delivery_of(transport: asyncio.BaseTransport | None) -> Delivery:
 def lag_of(transport: asyncio.WriteTransport) -> int:
     """Return a number that falls while the other side reads a backlog."""
     return transport.get_write_buffer_size() - delivery_of(transport).total_bytes
-
-
-def is_input_over(descriptor: int) -> bool:
-    """Return whether the other side has closed a socket, and all its data has been read."""
-    poll = select.poll()
-    poll.register(descriptor, select.POLLIN)
-    return bool(poll.poll(0)) and not any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))

@@ -27,6 +27,16 @@ def configure(level: str, log_format: str) -> None:
     for name in ("uvicorn", "uvicorn.error", "asyncio", "aiosqlite", "alembic"):
         logging.getLogger(name).setLevel(logging.WARNING)
     logging.getLogger("uvicorn.error").addFilter(_explain_cancellation)
+    logging.getLogger("asyncio").addFilter(_is_not_about_dropped_output)
+
+
+def _is_not_about_dropped_output(record: logging.LogRecord) -> bool:
+    """Hide the event loop's warning for each write to a client that has left.
+
+    TLS reports the end of a connection only after its remaining output has been sent. After a
+    partition, the member therefore keeps writing until it closes the silent connection.
+    """
+    return record.msg != "SSL connection is closed"
 
 
 def _explain_cancellation(record: logging.LogRecord) -> bool:

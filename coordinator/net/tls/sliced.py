@@ -12,15 +12,13 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final, cast
 
-from coordinator.net.delivery import is_input_over, lag_of
+from coordinator.net.delivery import lag_of
 
 SLICE_BYTES: Final = 32_768
 """Two full TLS records. Smaller slices cost more system calls, and larger ones more memory."""
 HIGH_BYTES: Final = 65_536
 CLOSE_SECONDS: Final = 30.0
 """How long a client may read nothing of the remaining output after `close`."""
-UNCHECKED_WRITES: Final = 4
-"""How many writes pass between two checks for a client that has left; TLS warns from the sixth."""
 
 Data = bytes | bytearray | memoryview
 
@@ -38,7 +36,6 @@ class SlicedTransport(asyncio.Protocol):
         self._is_blocked = False
         self._is_protocol_paused = False
         self._close_timer: asyncio.TimerHandle | None = None
-        self._unchecked_writes = 0
 
     # Calls from the TLS transport.
 
@@ -46,7 +43,6 @@ class SlicedTransport(asyncio.Protocol):
         """Connect the protocol to this object, in place of the TLS transport."""
         self._tls = tls = cast("asyncio.Transport", transport)
         tls.set_write_buffer_limits(high=1, low=0)
-        self._descriptor: int = tls.get_extra_info("socket").fileno()
         self.abort = tls.abort
         self.can_write_eof = tls.can_write_eof
         self.get_extra_info = tls.get_extra_info
@@ -65,7 +61,6 @@ class SlicedTransport(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Pass input on, unless the protocol has closed the connection."""
-        self._unchecked_writes = 0
         if self._close_timer is None:
             self._protocol.data_received(data)
 
@@ -103,24 +98,10 @@ class SlicedTransport(asyncio.Protocol):
 
     def write(self, data: Data) -> None:
         """Send data, after all that was written before."""
-        if len(data) > SLICE_BYTES or self._is_blocked:
-            self.writelines((data,))
-            return
-        if self._unchecked_writes >= UNCHECKED_WRITES:
-            self._abort_if_left()
-        if not self._tls.is_closing():
-            self._unchecked_writes += 1
+        if len(data) <= SLICE_BYTES and not self._is_blocked:
             self._tls.write(data)
-
-    def _abort_if_left(self) -> None:
-        """Abort if the client has closed its TCP connection without ending TLS.
-
-        The TLS transport reports that only after its remaining output has left, which can take
-        minutes after a partition. Until then, it drops each write and logs a warning.
-        """
-        self._unchecked_writes = 0
-        if not self._tls.is_closing() and is_input_over(self._descriptor):
-            self.abort()
+        else:
+            self.writelines((data,))
 
     def writelines(self, parts: Iterable[Data]) -> None:
         """Send several pieces of data."""
@@ -143,8 +124,6 @@ class SlicedTransport(asyncio.Protocol):
             self._exempt_bytes = self._queued_bytes
 
     def _send_or_queue(self, parts: Iterable[Data]) -> None:
-        if self._unchecked_writes >= UNCHECKED_WRITES:
-            self._abort_if_left()
         for part in parts:
             for start in range(0, len(part), SLICE_BYTES):
                 if self.is_closing():
@@ -154,7 +133,6 @@ class SlicedTransport(asyncio.Protocol):
                     self._slices.append(bytes(piece))  # A view would keep the whole part alive.
                     self._queued_bytes += len(piece)
                 else:
-                    self._unchecked_writes += 1
                     self._tls.write(piece)
 
     def get_write_buffer_size(self) -> int:

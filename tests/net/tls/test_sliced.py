@@ -1,15 +1,16 @@
 """Output over TLS is counted, stays in order, and outlasts a close, on both event loops."""
 
 import asyncio
+import logging
 import random
 import socket
-import ssl
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import pytest
 import uvloop
 
-from coordinator.net.delivery import is_input_over, lag_of
+from coordinator.cli.server import log_lines
+from coordinator.net.delivery import lag_of
 from coordinator.net.tls.sliced import HIGH_BYTES, SLICE_BYTES, SlicedTransport
 from tests.net.tls.listening import listening
 from tests.support.waiting import until
@@ -127,10 +128,16 @@ def test_a_closing_connection_waits_only_for_a_client_that_reads(tmp_path, run):
     run(scene())
 
 
-@pytest.mark.parametrize("method", ["write", "writelines", "write_message"])
-@pytest.mark.parametrize("ends_tls", [False, True], ids=["tcp", "tls"])
-def test_output_for_a_client_that_has_left_is_not_logged(tmp_path, run, caplog, method, ends_tls):
+def test_a_member_does_not_log_output_for_a_client_that_has_left(
+    tmp_path, run, monkeypatch, capsys
+):
     """The client leaves while the kernel takes no more output for it, as after a partition."""
+
+    def dial_without_reading(port):
+        client = socket.socket()
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        client.connect(("127.0.0.1", port.port))
+        return port.context().wrap_socket(client, server_hostname="127.0.0.1")
 
     async def scene():
         sender = Sender()
@@ -139,51 +146,18 @@ def test_output_for_a_client_that_has_left_is_not_logged(tmp_path, run, caplog, 
             with await asyncio.to_thread(dial_without_reading, port) as client:
                 await until(lambda: sender.transport)
                 transport = sender.transport
-                fill_the_kernel(transport)
-                if ends_tls:
-                    client.setblocking(False)
-                    with suppress(ssl.SSLError):
-                        client.unwrap()
-                else:
-                    client.shutdown(socket.SHUT_WR)
-                await until(lambda: transport.is_closing() or is_input_over(transport._descriptor))
-                for _ in range(50):
-                    await asyncio.sleep(0)
-                    getattr(transport, method)(b"news" if method == "write" else [b"news"])
-                assert transport.is_closing()
+                own_socket = transport.get_extra_info("socket")
+                own_socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+                transport.write(DATA[: HIGH_BYTES * 3 // 4])  # This is too little to pause TLS.
+                client.shutdown(socket.SHUT_WR)
+                await until(lambda: transport.write(b"news") or warnings or transport.is_closing())
+                transport.abort()
             await until(lambda: "lost" in sender.events)
 
+    warnings = []
+    filters = [lambda record: warnings.append(record) or True]
+    monkeypatch.setattr(logging.getLogger("asyncio"), "filters", filters)
+    monkeypatch.setattr(logging.getLogger(), "handlers", [])
+    log_lines.configure("warning", "text")
     run(scene())
-    assert not caplog.records
-
-
-def dial_without_reading(port):
-    client = socket.socket()
-    client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    client.connect(("127.0.0.1", port.port))
-    return port.context().wrap_socket(client, server_hostname="127.0.0.1")
-
-
-def fill_the_kernel(transport):
-    """Leave output in the TCP transport, but too little to pause the TLS transport above it."""
-    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    transport.write(DATA[: HIGH_BYTES * 3 // 4])
-    assert transport.get_write_buffer_size() == 0
-
-
-def test_the_last_input_of_a_client_that_has_left_is_still_read(tmp_path, run):
-    async def scene():
-        sender, received = Sender(), []
-        sender.data_received = received.append
-        async with listening(tmp_path) as port:
-            port.listener.make = lambda: SlicedTransport(sender)
-            with await asyncio.to_thread(dial_without_reading, port) as client:
-                await until(lambda: sender.transport)
-                client.sendall(b"release")
-                client.shutdown(socket.SHUT_WR)
-                for _ in range(20):
-                    sender.transport.write(b"news")
-                await until(lambda: "lost" in sender.events)
-        assert received == [b"release"]
-
-    run(scene())
+    assert capsys.readouterr().err == ""
