@@ -64,7 +64,7 @@ def test_the_demo_has_a_contended_lock(tab: Tab, tmp_path: Path) -> None:
 
 
 def test_a_holder_is_named_by_its_process(tab: Tab, client: Client) -> None:
-    """No page, dialog, search result or event shows the thread that the API reports as the owner."""
+    """No page, dialog, search result or event shows the thread that the API names as the owner."""
     client.locks.lock("ledger").acquire()
     client.locks.force_release("ledger", reason="it hangs")
     with (
