@@ -248,7 +248,7 @@ class Consumer:
     def group(self) -> str:
         """Name of the consumer group."""
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
-        """Call a function with each message, until the consumer stops or this call is cancelled.
+        """Call a function with each message, until the consumer stops or this call is canceled.
 
         The function runs inside the ``with`` of its message. If it raises, the error is
         logged, the message returns to the group, and the next one is handled. If a message has no

@@ -95,7 +95,7 @@ class Worker:
             self.when_idle(self._on_idle)
 
     def when_idle(self, callback: Callable[[], object]) -> None:
-        """Call a function once no item runs that has not been cancelled; now, if none does."""
+        """Call a function once no item runs that has not been canceled; now, if none does."""
         self._on_idle = callback
         if all(slot.is_cancelled for slot in self._slots):
             self._on_idle = None
