@@ -23,6 +23,7 @@ from coordinator.api.tracebacks import drop_tracebacks
 from coordinator.server.direct_response import write_response
 from coordinator.server.etcd_v2 import forms, members, tree
 from coordinator.server.etcd_v2.callers import Callers
+from coordinator.server.etcd_v2.history import History
 from coordinator.server.etcd_v2.nodes import Result, end_of, key_of
 from coordinator.server.etcd_v2.responses import (
     JSON,
@@ -55,6 +56,7 @@ class V2Api:
     def __init__(self, serving: Serving) -> None:
         self._serving, self._member = serving, serving.node
         self._callers, self._writer = Callers(serving), Writer(serving)
+        self._history = History(serving.node)
 
     async def serve(
         self, cycle: RequestResponseCycle, scope: Scope, receive: Receive, send: Send
@@ -140,7 +142,7 @@ class V2Api:
             key = key_of(form.path)
             authorize(member, caller, Range(key, end_of(key)))
         if form.wait and not form.quorum:  # With both, etcd answers at once.
-            wait = Wait(serving, form, caller, self._headers(member.revision))
+            wait = Wait(serving, self._history, form, caller, self._headers(member.revision))
             await wait.open(scope)
             return wait
         serving.dispatcher.count(Range, 1)

@@ -13,8 +13,8 @@ from coordinator.api.http.streaming import HttpStream, StandsStill
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.reading import read_range
-from coordinator.server.etcd_v2 import history
 from coordinator.server.etcd_v2.callers import v2_credential
+from coordinator.server.etcd_v2.history import SKIPPED_MAX, History, check_kept, cleared_before
 from coordinator.server.etcd_v2.nodes import (
     Result,
     TreeNode,
@@ -46,14 +46,19 @@ class Wait:
     """One waiting request; after `open`, it is the ASGI application that sends the response."""
 
     def __init__(
-        self, serving: Serving, form: Form, caller: Caller, headers: Sequence[Header]
+        self,
+        serving: Serving,
+        history: History,
+        form: Form,
+        caller: Caller,
+        headers: Sequence[Header],
     ) -> None:
         self._serving, self._member = serving, serving.node
         self._form, self.headers = form, headers
         self._opened_at = serving.node.revision
         self._stream = HttpStream(serving.node, caller, serving.limits, items_of(Watch))
         self._start = min(form.wait_index, (1 << 63) - 1) or self._opened_at + 1
-        self._past = self._past_results()
+        self._past = self._past_results(history)
         self._first: Result | None = None
 
     async def open(self, scope: Scope) -> None:
@@ -71,7 +76,7 @@ class Wait:
         stream.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
         serving.admit_stream(stream, caller)
         try:
-            history.check_kept(self._member.keyspace, self._start)
+            check_kept(self._member.keyspace, self._start)
             credential = v2_credential(scope, serving)
             if not is_basic(credential):
                 stream.authenticate(serving.authenticator, credential)
@@ -128,13 +133,13 @@ class Wait:
                     yield result
             del item  # The next one may be hours away.
 
-    async def _past_results(self) -> AsyncIterator[Result]:
+    async def _past_results(self, history: History) -> AsyncIterator[Result]:
         """Yield the events before the watch; raise `Compacted` if too many refreshes come first."""
         key, skipped = key_of(self._form.path), 0
         end = end_of(key) if self._form.recursive else key + b"\0"
-        async for events in history.changes(self._member, key, end, self._start, self._opened_at):
-            if skipped > history.SKIPPED_MAX and self._first is None:
-                raise history.cleared_before(events[0].kv.mod_revision, self._start)
+        async for events in history.changes(key, end, self._start, self._opened_at):
+            if skipped > SKIPPED_MAX and self._first is None:
+                raise cleared_before(events[0].kv.mod_revision, self._start)
             async for result in self._results(events):
                 yield result
             skipped += len({event.kv.mod_revision for event in events})

@@ -14,7 +14,7 @@ import pytest
 
 from coordinator.api.login.caller import Caller
 from coordinator.node.persistence import Persistence
-from coordinator.server.etcd_v2.history import SEARCHED_KEYS_MAX, SKIPPED_MAX
+from coordinator.server.etcd_v2.history import FETCHED_MIN, SEARCHED_KEYS_MAX, SKIPPED_MAX
 from coordinator.state.keyspace.history import RevisionLog
 from coordinator_sdk.protocol.kv import Put, Txn
 from tests.server.etcd_v2.client import Keys, next_change
@@ -94,11 +94,15 @@ async def test_an_event_costs_few_revisions(
             recursive = path != "/quiet/key"
             event = await keys.ask("GET", path, wait=True, recursive=recursive, waitIndex=first + 1)
             assert event["node"]["modifiedIndex"] == expected
-            assert 0 < len(read) < 10
+            assert len(read) <= FETCHED_MIN
+        read.clear()
+        for index in range(first + 1, first + 201):
+            await keys.ask("GET", "/busy", wait=True, recursive=True, waitIndex=index)
+        assert 200 <= len(read) <= 1000
         read.clear()
         async with keys.events("/quiet", recursive=True, waitIndex=first) as events:
             assert [(await anext(events))["node"]["modifiedIndex"] for _ in "12"] == [first, last]
-        assert len(read) < 20
+        assert len(read) <= 2 * FETCHED_MIN
 
 
 @pytest.mark.medium
