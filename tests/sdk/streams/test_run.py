@@ -305,13 +305,23 @@ def test_an_optional_parameter_gets_the_term_only_if_it_may_be_meant_for_it(
     assert any(each.levelno == logging.WARNING for each in caplog.records) == warns
 
 
-async def test_a_term_that_closing_prevents_causes_no_warning(client: Client) -> None:
+async def test_a_term_that_closing_prevents_causes_no_warning(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An unused term warns only if it is collected in the line that created it."""
+    lead, terms = client.elections.lead, []
+
+    def collect_and_lead(*args: Any, **options: Any) -> Leadership:
+        terms[:] = terms.clear(), gc.collect(), lead(*args, **options)
+        return terms[-1]
+
+    monkeypatch.setattr(client.elections, "lead", collect_and_lead)
+    client._link.closing = True  # As while `close` waits for the sessions to end.
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
-        client._link.closing = True  # As while `close` waits for the sessions to end.
-        with contextlib.suppress(ClientClosed):
-            await client.elections.run("a", value_of)
-        gc.collect()
+        for _ in range(3):
+            with contextlib.suppress(ClientClosed):
+                await client.elections.run("a", value_of)
     assert not [each for each in caught if each.category is RuntimeWarning]
 
 
