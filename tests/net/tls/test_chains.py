@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -22,6 +24,12 @@ from tests.support.member import running
 from tests.support.waiting import PATIENCE_SECONDS, poll
 
 LEAF, COUSIN = ("leaf", "lower", "upper"), ("cousin", "sibling")
+
+
+async def in_new_thread(function: Callable[..., Any], *arguments: Any) -> Any:
+    """Python 3.15 can report one TLS connection's error again for the thread's next one."""
+    with ThreadPoolExecutor(1) as executor:
+        return await asyncio.wrap_future(executor.submit(function, *arguments))
 
 
 def is_served(connection: ssl.SSLSocket) -> bool:
@@ -77,21 +85,21 @@ async def test_only_the_clients_of_a_revoked_authority_are_shut_out(
         with contextlib.ExitStack() as stack:
             opened = []
             for caller in (revoked, revoked, kept, kept):
-                opened.append(await asyncio.to_thread(stack.enter_context, caller.connect()))
-                assert await asyncio.to_thread(is_served, opened[-1])
+                opened.append(await in_new_thread(stack.enter_context, caller.connect()))
+                assert await in_new_thread(is_served, opened[-1])
             assert opened[1].session_reused == (version == ssl.TLSVersion.TLSv1_2)
             company.revoke("upper")
 
             async def is_closed() -> bool:
-                return not await asyncio.to_thread(is_served, opened[0])
+                return not await in_new_thread(is_served, opened[0])
 
             await poll(is_closed)
-            served = [await asyncio.to_thread(is_served, each) for each in opened]
+            served = [await in_new_thread(is_served, each) for each in opened]
             assert served == [False, False, True, True]
-            await asyncio.to_thread(stack.close)
+            await in_new_thread(stack.close)
         for _ in range(3):  # Even a refused connection leaves a session that can be resumed.
-            assert not await asyncio.to_thread(revoked.is_admitted)
-            assert await asyncio.to_thread(kept.is_admitted)
+            assert not await in_new_thread(revoked.is_admitted)
+            assert await in_new_thread(kept.is_admitted)
 
 
 def port_of(company: Hierarchy) -> TlsPort:
