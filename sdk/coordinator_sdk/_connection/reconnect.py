@@ -2,7 +2,7 @@
 
 An attempt that is slow may still succeed, and the member may already have paid for its handshake.
 So the client leaves it open, and tries the next endpoint beside it. The open attempts are limited,
-so slow members get no additional load. docs/adr/0030 has the reasons.
+so the load on slow members is bounded. docs/adr/0030 has the reasons.
 
 An attempt may continue on a socket that was opened earlier, and has died unnoticed. It counts
 toward the limit only once the member has answered a ping on it.

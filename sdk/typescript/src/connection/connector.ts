@@ -2,7 +2,7 @@
  * Connect and reconnect: try the endpoints in turn until one greets the client.
  *
  * A slow attempt may still succeed, and the member may already have paid for its handshake. So it stays open, and
- * the next endpoint is tried beside it. The open attempts are limited, so slow members get no more load.
+ * the next endpoint is tried beside it. The open attempts are limited, so the load on slow members is bounded.
  *
  * An attempt may continue on a line that was opened earlier, and has died unnoticed. It counts toward the limit only
  * once the member has answered on it.
