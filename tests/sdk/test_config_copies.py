@@ -122,3 +122,15 @@ async def test_the_copy_stays_if_the_history_cannot_be_read(tmp_path, monkeypatc
             patch.setattr(ClusterConnection, "call", refuse_history)
             assert await start_program(member, disk) == Plain(3)
         assert await start_program(member, disk) == Plain()
+
+
+async def test_a_deletion_counts_although_the_document_is_older_than_the_history(tmp_path):
+    disk = tmp_path / "copies"
+    async with serving(tmp_path / "data", free_port()) as member, Client(member.url) as operator:
+        await operator.config.put("shop", {"max_items": 3})
+        assert await start_program(member, disk) == Plain(3)
+        for _ in range(3):
+            await operator.kv.put("other", "")
+        await operator.kv.compact(operator.revision)
+        await operator.config.delete("shop")
+        assert await start_program(member, disk) == Plain()

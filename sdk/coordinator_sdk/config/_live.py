@@ -12,7 +12,7 @@ from .._base.work import call_function
 from .._connection.calls import log_crash
 from .._connection.process import PROCESS
 from ..cache import OPEN_SECONDS, Cache
-from ..errors import CoordinatorError, NotFound, UnreadableConfig
+from ..errors import Compacted, CoordinatorError, NotFound, UnreadableConfig
 from ..protocol.kv import Range
 from ._document import ConfigVersion, changed_fields, is_same, origin_of
 
@@ -207,12 +207,18 @@ class LiveConfig(Generic[T]):
             return False
         if self._origin != cache._cluster or cache.revision <= saved:
             return False
-        request = Range(self._keys.document, revision=saved, keys_only=True)
         try:
-            past = await cache._link.call(request, OPEN_SECONDS)
-        except CoordinatorError:  # For example, that revision has been compacted.
+            try:
+                has_existed = await self._existed_at(saved)
+            except Compacted as error:  # Most documents are older than the retained history.
+                has_existed = await self._existed_at(error.details.get("compact_revision", saved))
+        except CoordinatorError:
             return False
-        return bool(past.kvs) and self.error is missing  # It may have been written meanwhile.
+        return has_existed and self.error is missing  # It may have been written meanwhile.
+
+    async def _existed_at(self, revision: int) -> bool:
+        request = Range(self._keys.document, revision=revision, keys_only=True)
+        return bool((await self._cache._link.call(request, OPEN_SECONDS)).kvs)
 
     def _forget_saved(self) -> None:
         """Discard the version that was read from disk, there as well as in memory."""
