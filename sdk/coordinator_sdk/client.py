@@ -7,6 +7,7 @@ import contextlib
 import os
 import warnings
 import weakref
+from contextvars import copy_context
 from functools import partial
 from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
@@ -226,7 +227,8 @@ class Client(AsyncOnly, ExplainsAttributes):
         client = weakref.ref(self)
         self.sessions._make_link = lambda: _dereference(client)._further_link()
         # Until then, this keeps the client alive for a program that refers only to a part of it.
-        link.on_first_call = self._start_workers
+        # Handlers must not inherit the context variables of whichever task makes the first call.
+        link.on_first_call = partial(copy_context().run, self._start_workers)
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 

@@ -608,7 +608,10 @@ class Consumer(WarnsIfUnused):
         if not stream.is_armed:
             stream.is_armed = True
             self._link.grant(stream, 1)
-        for poll in self._polls:
+        self._end_polls(self._polls)
+
+    def _end_polls(self, polls: set[asyncio.Future[None]]) -> None:
+        for poll in polls & self._polls:
             if not poll.done():
                 self._readers.remove(poll)
                 poll.set_exception(TimeoutError)
@@ -636,10 +639,14 @@ class Consumer(WarnsIfUnused):
         self._is_busy, self._may_have_more = True, False
         batch = ReceivedBatch(self, session)
         call = self._track_request(self._link.call_uncancellable(body, NO_TIMEOUT))
-        call.add_done_callback(partial(self._on_taken, batch, body.begin))
+        call.add_done_callback(partial(self._on_taken, batch, body.begin, set(self._polls)))
 
     def _on_taken(
-        self, batch: ReceivedBatch, begun: int, call: asyncio.Future[MessagesTaken]
+        self,
+        batch: ReceivedBatch,
+        begun: int,
+        polls: set[asyncio.Future[None]],
+        call: asyncio.Future[MessagesTaken],
     ) -> None:
         self._is_busy = False
         error = None if call.cancelled() else call.exception()
@@ -660,6 +667,8 @@ class Consumer(WarnsIfUnused):
             self._may_have_more = self._may_have_more or taken.has_more
             batch.update_ack_within(taken.ack_within_ms)
             self._receive(batch, begun, taken)
+            if not (taken.deliveries or taken.has_more):
+                self._end_polls(polls)  # Later polls ask again, but must not prolong these.
         self._advance()
 
     def _record_gaps(self, gaps: list[TopicGap]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from typing import Any
 
 import pytest
@@ -226,3 +227,40 @@ async def test_random_timeouts_and_a_killed_leader(kind: str) -> None:
                 if published == total // 2:
                     await asyncio.to_thread(lambda: cluster.leader().kill())
         assert received == [(sequence, 0) for sequence in range(1, total + 1)]
+
+
+async def test_later_polls_do_not_prolong_an_earlier_one(client: Client, monkeypatch) -> None:
+    """Each fetch is overtaken by a new poll, which needs a fetch of its own."""
+    take, polls = Consumer._take, []
+
+    def poll_during_each_fetch(consumer: Consumer, session: Any) -> None:
+        take(consumer, session)
+        if len(polls) < 20:
+            polls.append(asyncio.ensure_future(consumer.receive(0)))
+
+    async with client.topics.consume("orders", group="billing") as consumer:
+        monkeypatch.setattr(Consumer, "_take", poll_during_each_fetch)
+        assert await consumer.receive(0) is None
+        assert len(polls) <= 3
+        monkeypatch.undo()
+        assert not any(await asyncio.gather(*polls))
+
+
+async def test_handlers_do_not_inherit_the_context_of_the_first_call(member, client: Client):
+    tenant, seen = ContextVar("tenant", default=None), []
+    unconnected = Client(member.url, namespace=client.namespace)
+
+    @unconnected.topics.handler("orders", group="billing")
+    async def handle(message: ReceivedMessage) -> None:
+        seen.append(tenant.get())
+
+    async def serve_request() -> None:
+        tenant.set("alice")
+        await publish(unconnected, 1)
+
+    try:
+        await asyncio.create_task(serve_request())
+        await until(lambda: seen)
+    finally:
+        await unconnected.close()
+    assert seen == [None]
