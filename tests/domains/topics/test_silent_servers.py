@@ -40,6 +40,7 @@ class Member:
         self.timers: dict[int, tuple[float, Callable[[], None]]] = {}
         self.others: list[int] = []
         self.forwarded: list[PassedRequest] = []
+        self.last_asked = 0
         self._numbers = itertools.count(1)
         self.servers = Servers(lambda: self.now, self._call_later, Mock(), Mock())
         self.requests = Requests(
@@ -59,6 +60,7 @@ class Member:
 
     def _forward(self, member: int, request: PassedRequest) -> bool:
         self.forwarded.append(request)
+        self.last_asked = member
         return True
 
     def wait(self, seconds: float) -> None:
@@ -141,6 +143,24 @@ def test_a_server_that_was_slow_shares_the_load_once_its_client_is_heard(here: M
     here.ask(10)
     assert loads(slow, other) == [5, 5]
     assert slow.rank(here.now) == other.rank(here.now)
+
+
+def test_a_burst_of_timeouts_does_not_starve_a_server_afterward(here: Member) -> None:
+    slow, other = here.serve(), here.serve()
+    here.time_out(80)
+    slow.outlet.receipts += 1
+    other.record_answer()
+    here.ask(9)
+    assert loads(slow, other) == [4, 5]
+
+
+def test_the_member_that_timed_out_last_is_asked_last(here: Member) -> None:
+    here.others = [OTHER, OTHER + 1]
+    asked = []
+    for _ in range(4):
+        here.time_out()
+        asked.append(here.last_asked)
+    assert asked == here.others * 2
 
 
 def test_a_hung_handler_on_a_live_connection_is_avoided_too(here: Member) -> None:

@@ -204,8 +204,8 @@ class Requests:
         """
         request = question.request
         namespace, topic = request.namespace, request.topic
-        # The lowest wins: (is silent, has declined lately, load, is remote, member id).
-        best: tuple[bool, bool, int, bool, int] | None = None
+        # The lowest wins: (is silent, is asked last, load, is remote, until when, member id).
+        best: tuple[bool, bool, int, bool, float, int] | None = None
         server: ServingStream | None = None
         if self._own not in question.tried:
             servers = self._servers(namespace)
@@ -214,11 +214,12 @@ class Requests:
                 question.is_busy = question.is_busy or (is_served and server is None)
             if server is not None:
                 is_silent, load = server.rank(self._now())
-                best = is_silent, False, load, False, self._own
+                best = is_silent, False, load, False, 0.0, self._own
         for member in self._others.present():
             if member not in question.tried:
-                has_declined = self._declined.get((member, namespace, topic), 0.0) > self._now()
-                rank = False, has_declined, self._count_at[member], True, member
+                last_until = self._declined.get((member, namespace, topic), 0.0)
+                is_last = last_until > self._now()
+                rank = False, is_last, self._count_at[member], True, last_until, member
                 best = rank if best is None else min(best, rank)
         member = 0 if best is None else best[-1]
         return member, server if member == self._own else None

@@ -5,8 +5,8 @@ on its stream as a `TopicQuestion`, whose ``question`` field is the request's ID
 *pending* until it is answered, returned or timed out, or until the stream closes.
 
 A server that lets a request time out may be slow, or may have gone silent. Until its next answer,
-the request still counts toward its load. If its connection has also been silent since the request
-was sent, the server is asked last. Both effects end after `SILENT_SECONDS`.
+it counts as one request busier. If its connection has also been silent since the request was sent,
+the server is asked last. Both effects end after `SILENT_SECONDS`.
 
 This module uses no I/O: the clock, timers and connections are passed in.
 """
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 SILENT_SECONDS: Final = 30.0
 """For how long a timeout counts against a server or member: a failure may take this long to see."""
 TINY_TIMEOUT_MS: Final = 100
-"""Healthy servers miss shorter timeouts too, so all of those count as one pending request."""
+"""Healthy servers miss shorter timeouts too, so those do not show that a server is silent."""
 
 
 class RequestTimer(Protocol):
@@ -49,8 +49,8 @@ class ServingStream:
     """
 
     __slots__ = (
-        "_avoided_until", "_credit", "_overdue", "_servers", "_silent_at", "id", "is_leaving",
-        "outlet", "pattern", "pending",
+        "_avoided_until", "_credit", "_servers", "_silent_at", "id", "is_leaving", "outlet",
+        "pattern", "pending",
     )  # fmt: skip
 
     def __init__(
@@ -64,10 +64,8 @@ class ServingStream:
         self._credit = credit or None
         """How many more requests may be sent, or None if there is no limit."""
         self._servers = servers
-        self._overdue = 0
-        """How many requests have timed out since its last answer."""
         self._silent_at = -1
-        """The connection's `receipts` when the latest of them was sent."""
+        """The connection's `receipts` when the latest request that timed out was sent."""
         self._avoided_until = 0.0
 
     @property
@@ -79,19 +77,14 @@ class ServingStream:
         """Return whether the server seems to have gone silent, and its load; the lowest wins."""
         if self._avoided_until <= now:
             return False, len(self.pending)
-        return self.outlet.receipts == self._silent_at, len(self.pending) + self._overdue
+        return self.outlet.receipts == self._silent_at, len(self.pending) + 1
 
     def record_timeout(self, receipts: int, timeout_ms: int, now: float) -> None:
         """Avoid the server, as it has not answered a request that was sent at ``receipts``."""
         if self._avoided_until <= now:
-            self._overdue, self._silent_at = 0, -1
+            self._silent_at = -1
         if timeout_ms >= TINY_TIMEOUT_MS:
-            self._overdue += 1
             self._silent_at = max(self._silent_at, receipts)
-        elif self._overdue:
-            return
-        else:
-            self._overdue = 1
         self._avoided_until = now + SILENT_SECONDS
 
     def record_answer(self) -> None:
