@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from coordinator.net.tls.revocation import CertificateId, id_of
+from coordinator.net.tls.revocation import CertificateId, id_of, is_root
 
 REMEMBERED_MAX: Final = 20_480
 """The number of sessions that OpenSSL keeps for resumption."""
@@ -29,14 +29,14 @@ class VerifiedChains:
         self._issuers: OrderedDict[bytes, tuple[CertificateId, ...]] = OrderedDict()
 
     def issuers_of(self, connection: ssl.SSLObject | ssl.SSLSocket) -> tuple[CertificateId, ...]:
-        """Return the certificates above the remote end's own, up to the trusted one.
+        """Return the certificates above the remote end's own, except for a trusted root.
 
         Raises:
             ValueError: They are unknown, or cannot be read.
         """
         digest = hashlib.sha256(connection.getpeercert(binary_form=True) or b"").digest()
         if chain := _verified_chain(connection):
-            self._issuers[digest] = tuple(map(_parsed_id, chain[1:]))
+            self._issuers[digest] = _revocable(tuple(chain[1:]))
         elif digest not in self._issuers:
             raise ValueError("its TLS session is too old to be resumed")
         self._issuers.move_to_end(digest)
@@ -64,8 +64,12 @@ def _verified_chain(connection: Any) -> list[bytes]:
 
 
 @lru_cache(maxsize=64)
-def _parsed_id(authority: bytes) -> CertificateId:
+def _revocable(chain: tuple[bytes, ...]) -> tuple[CertificateId, ...]:
+    """Return those authorities that a list can revoke; the last in the chain is the trusted one."""
     with warnings.catch_warnings():
         # Oddities such as a serial number of zero are harmless.
         warnings.simplefilter("ignore")
-        return id_of(x509.load_der_x509_certificate(authority))
+        authorities = [x509.load_der_x509_certificate(each) for each in chain]
+        if authorities and is_root(authorities[-1]):
+            authorities.pop()
+        return tuple(map(id_of, authorities))

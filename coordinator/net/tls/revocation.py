@@ -28,6 +28,14 @@ def id_of(certificate: x509.Certificate) -> CertificateId:
     return certificate.issuer.rfc4514_string(), certificate.serial_number
 
 
+def is_root(authority: x509.Certificate) -> bool:
+    """Return whether a trusted authority has issued its own certificate.
+
+    No list revokes a root: an entry with its serial number means a certificate that it has issued.
+    """
+    return authority.subject == authority.issuer
+
+
 def read_lists(content: bytes) -> list[x509.CertificateRevocationList]:
     """Read any number of lists in PEM, or one in DER.
 
@@ -51,7 +59,7 @@ def revoked_by(
         issuer = crl.issuer.rfc4514_string()
         revoked.update((issuer, entry.serial_number) for entry in crl)
     while revoked:
-        valid = [each for each in authorities if id_of(each) not in revoked]
+        valid = [each for each in authorities if is_root(each) or id_of(each) not in revoked]
         # An authority that was certified anew has a valid certificate of the same name.
         names = {each.subject for each in authorities} - {each.subject for each in valid}
         below = [id_of(each) for each in valid if each.issuer in names]

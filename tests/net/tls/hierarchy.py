@@ -18,20 +18,28 @@ from tests.support.certificates import SIGNS_CERTIFICATES
 
 DAY = datetime.timedelta(days=1)
 AUTHORITIES = {"root": "", "upper": "root", "lower": "upper", "sibling": "root", "foreign": ""}
-LEAVES = {"member": "root", "leaf": "lower", "cousin": "sibling"}
+LEAVES = {"member": "root", "leaf": "lower", "cousin": "sibling", "former": "root"}
 ISSUERS = AUTHORITIES | LEAVES
 
 
 class Hierarchy:
-    """Issues the certificates that `ISSUERS` names, and writes files for them."""
+    """Issues the certificates that `ISSUERS` names, and writes files for them.
 
-    def __init__(self, folder: Path) -> None:
+    Args:
+        folder: The folder for the files.
+        twin: A certificate that the root issues, and whose serial number the root has too.
+    """
+
+    def __init__(self, folder: Path, twin: str = "") -> None:
         self.folder = folder
         self.pairs: dict[str, Pair] = {}
         for name, issuer in AUTHORITIES.items():
             self.pairs[name] = _authority(name, self.pairs.get(issuer))
         for name, issuer in LEAVES.items():
             self.pairs[name] = new_certificate(name, HOSTS, (SERVER, CLIENT), 5, self.pairs[issuer])
+        if twin:
+            serial = self.pairs[twin].certificate.serial_number
+            self.pairs["root"] = _authority("root", None, self.pairs["root"], serial)
 
     def write(self, name: str, content: bytes) -> str:
         """Replace a file at once; return its path."""
@@ -79,12 +87,15 @@ class Hierarchy:
         return self.publish(lists or [self.list_of("root")])
 
 
-def _authority(name: str, issuer: Pair | None) -> Pair:
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
+def _authority(
+    name: str, issuer: Pair | None, replaced: Pair | None = None, serial: int = 0
+) -> Pair:
+    key = replaced.key if replaced else ec.generate_private_key(ec.SECP256R1())
+    serial, now = serial or x509.random_serial_number(), datetime.datetime.now(datetime.UTC)
     subject = x509.Name.from_rfc4514_string(f"CN={name}")
     signer, above = (issuer.key, issuer.certificate.subject) if issuer else (key, subject)
     builder = x509.CertificateBuilder(
-        above, subject, key.public_key(), x509.random_serial_number(), now - 3 * DAY, now + 9 * DAY
+        above, subject, key.public_key(), serial, now - 3 * DAY, now + 9 * DAY
     )
     builder = builder.add_extension(x509.BasicConstraints(True, None), critical=True)
     builder = builder.add_extension(SIGNS_CERTIFICATES, critical=True)

@@ -31,6 +31,7 @@ class Row:
         revoked: The certificates whose serial numbers are in that list.
         has_other_lists: Whether the chain's other authorities have published empty lists.
         is_reencoded: Whether the list has its issuer's name in another string type.
+        twin: The certificate that has the same serial number as the root.
         openssl: Why ``openssl verify -crl_check_all`` has the opposite verdict, if it does.
         etcd: The same for etcd, which reads only the tested list.
     """
@@ -43,6 +44,7 @@ class Row:
     has_other_lists: bool = True
     is_expired: bool = False
     is_reencoded: bool = False
+    twin: str = ""
     openssl: str = ""
     etcd: str = ""
 
@@ -61,6 +63,7 @@ class Row:
 
 
 ONLY_PRESENTED = "etcd checks only the certificates that the client sends."
+REVOKES_ROOT = "OpenSSL takes the entry for the root itself, which would shut out every caller."
 ROWS = {
     "nothing revoked": Row(True, "root"),
     "revoked leaf": Row(False, "lower", ("leaf",)),
@@ -98,6 +101,24 @@ ROWS = {
         ("leaf", "lower", "upper", "sibling"),
         etcd="etcd checks all that the client sends, not the chain that it has verified.",
     ),
+    "other revoked leaf with the root's serial number": Row(
+        True, "root", ("former",), twin="former", openssl=REVOKES_ROOT
+    ),
+    "the same with intermediates in the CA file": Row(
+        True,
+        "root",
+        ("former",),
+        ("leaf",),
+        ("root", "upper", "lower"),
+        twin="former",
+        openssl=REVOKES_ROOT,
+    ),
+    "revoked leaf with the root's serial number": Row(
+        False, "root", ("former",), ("former",), twin="former"
+    ),
+    "revoked intermediate with the root's serial number": Row(
+        False, "root", ("upper",), twin="upper"
+    ),
 }
 each_row = pytest.mark.parametrize("row", ROWS.values(), ids=ROWS)
 
@@ -105,7 +126,7 @@ each_row = pytest.mark.parametrize("row", ROWS.values(), ids=ROWS)
 @each_row
 @pytest.mark.parametrize("side", ["client", "incoming peer", "outgoing peer"])
 def test_the_verdict_of_a_member(row: Row, side: str, tmp_path: Path) -> None:
-    company = Hierarchy(tmp_path)
+    company = Hierarchy(tmp_path, row.twin)
     port = TlsPort(
         "client" if side == "client" else "peer",
         *company.identity("member"),
@@ -125,7 +146,7 @@ def test_the_verdict_of_a_member(row: Row, side: str, tmp_path: Path) -> None:
 @pytest.mark.medium
 @pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
 def test_the_verdict_of_openssl(row: Row, tmp_path: Path) -> None:
-    company = Hierarchy(tmp_path)
+    company = Hierarchy(tmp_path, row.twin)
     command = ["openssl", "verify", "-crl_check_all", "-CRLfile", row.lists_file(company)]
     command += ["-CAfile", company.bundle(*row.trusted)]
     command += ["-untrusted", company.bundle(*row.presented), company.bundle("leaf")]
@@ -137,7 +158,7 @@ def test_the_verdict_of_openssl(row: Row, tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.process
 async def test_the_verdict_of_etcd(row: Row, tmp_path: Path, pytestconfig: pytest.Config) -> None:
-    company = Hierarchy(tmp_path)
+    company = Hierarchy(tmp_path, row.twin)
     certificate, key = company.identity("member")
     listed = company.write("list.der", row.tested_list(company).public_bytes(Encoding.DER))
     flags = ["--cert-file", certificate, "--key-file", key, "--client-crl-file", listed]
@@ -154,5 +175,6 @@ async def test_the_verdict_of_etcd(row: Row, tmp_path: Path, pytestconfig: pytes
         return answer.is_success
 
     async with running_etcd(server):
-        assert await admits("member")
+        # OpenSSL adds the root to a lone certificate, and etcd would check its serial number too.
+        assert await admits("member", "foreign")
         assert await admits(*row.presented) == (row.is_admitted != bool(row.etcd))
