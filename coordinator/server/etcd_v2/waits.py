@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from bisect import bisect_left
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from coordinator.api.http.credentials import is_basic, tls_of, transport_of
 from coordinator.api.http.streamed_response import StreamedResponse
@@ -40,6 +40,9 @@ if TYPE_CHECKING:
     from coordinator.server.etcd_v2.forms import Form
     from coordinator.server.serving import Serving
     from coordinator_sdk.protocol.kv import KeyValue
+
+_GO_CLIENT: Final = b"Go-http-client"
+"""The start of the User-Agent of etcd's Go client, which ``etcdctl`` uses."""
 
 
 class Wait:
@@ -93,7 +96,7 @@ class Wait:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send the headers at once, and then the events."""
-        response = StreamedResponse(self._lines())
+        response = StreamedResponse(self._lines(scope))
         response.raw_headers = [*self.headers, (b"x-accel-buffering", b"no")]
         try:
             await response(scope, receive, send)
@@ -105,7 +108,7 @@ class Wait:
         self._stream.end()
         del self._past  # It refers to this object, so only the garbage collector would free both.
 
-    async def _lines(self) -> AsyncIterator[bytes]:
+    async def _lines(self, scope: Scope) -> AsyncIterator[bytes]:
         """Yield the events. If the watch cannot continue, the body ends, and clients ask again."""
         with contextlib.suppress(Compacted):
             async for result in self._all_results():
@@ -113,9 +116,12 @@ class Wait:
                 if not self._form.stream:
                     return
                 del result  # The next one may be hours away.
-        # python-etcd raises on an empty body, but tries another member if the connection ends.
         if isinstance(self._stream.error, Stopping) and self._stream.transport is not None:
-            self._stream.transport.abort()
+            # python-etcd raises on an empty body, but tries another member if the connection ends.
+            # The Go client repeats a wait after an empty body, but fails if its only URL is cut.
+            agent = dict(scope["headers"]).get(b"user-agent", b"")
+            if not agent.startswith(_GO_CLIENT):
+                self._stream.transport.abort()
 
     async def _all_results(self) -> AsyncIterator[Result]:
         past = self._past

@@ -168,3 +168,14 @@ async def test_a_planned_stop_cuts_the_connection(tmp_path: Path, is_stream: boo
             member.server.stop()
             with pytest.raises(httpx.TransportError):
                 await anext(events)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("agent", ["Go-http-client/1.1", "Go-http-client/2.0"])
+async def test_a_planned_stop_sends_the_go_client_an_empty_body(tmp_path: Path, agent: str) -> None:
+    """``etcdctl`` then waits again, whereas it exits if the connection to its only URL is cut."""
+    async with running(tmp_path, enable_v2=True) as member, Keys(member.url) as keys:
+        keys.headers["User-Agent"] = agent
+        async with keys.events("/key", stream=False) as events:
+            member.server.stop()
+            assert [event async for event in events] == []
