@@ -379,7 +379,7 @@ class Drill:
 
 
 DRILLS: Final = {
-    "CoordinatorLeadersFail": Drill(failing_leader),  # First, because it takes 90 s to end.
+    "CoordinatorLeadersFail": Drill(failing_leader),  # First, because it takes 150 s to end.
     "CoordinatorServiceUnserved": Drill(critical_instance),
     "CoordinatorLastProcessLost": Drill(crashed_leader),
     "CoordinatorLongWait": Drill(stuck_lock),

@@ -53,9 +53,10 @@ class Loop:
 
 
 class CrashLoops:
-    """Follows the early exits of each service or election."""
+    """Follows the early exits of each service or election, until none comes for ``stable_ms``."""
 
-    def __init__(self) -> None:
+    def __init__(self, stable_ms: int = STABLE_MS) -> None:
+        self._stable_ms = stable_ms
         self._loops: dict[Name, Loop] = {}
 
     def __contains__(self, name: Name) -> bool:
@@ -93,7 +94,7 @@ class CrashLoops:
 
     def _current(self, name: Name, now_ms: int) -> Loop | None:
         loop = self._loops.get(name)
-        if loop is not None and now_ms - loop.last_ms >= STABLE_MS:
+        if loop is not None and now_ms - loop.last_ms >= self._stable_ms:
             del self._loops[name]
             return None
         return loop

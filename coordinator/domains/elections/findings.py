@@ -37,6 +37,8 @@ RESOLUTIONS: Final = {
 }
 
 _CAMPAIGN: Final = "elections.campaign"
+_PAUSE_MS_MAX: Final = 60_000
+"""The SDKs' longest pause after a failure, which delays the candidacy that reports it."""
 _FAILED: Final = Exit("failed", STABLE_MS)
 _MARK: Final = _TICKET_AFTER_FAILURE.encode()
 
@@ -51,7 +53,7 @@ class ElectionScan(VanishingScan):
     vanished_kind = VANISHED
 
     def __init__(self, node: Node) -> None:
-        self._crash_loops = CrashLoops()
+        self._crash_loops = CrashLoops(STABLE_MS + _PAUSE_MS_MAX)
         super().__init__(node)
 
     def observe(self, operation: str, events: Events) -> None:

@@ -49,7 +49,7 @@ async def test_repeated_failures_are_a_warning_until_they_end(
         request = candidacy(session, has_failed=True)
         await member.call(request)
         await member.call(ElectionCancel(NS, "cron", request.ticket))
-        await member.wait(60)  # The SDKs' longest pause.
+        await member.wait(120, step=10)  # The SDKs' longest pause, and a term that keeps it.
     [finding] = await member.findings()
     assert (finding.kind, finding.domain, finding.name) == (KIND, "elections", "cron")
     assert finding.process == FindingProcess("worker.py", "host-7", 42, "127.0.0.1", "")
@@ -61,7 +61,7 @@ async def test_repeated_failures_are_a_warning_until_they_end(
 
 @pytest.mark.parametrize(
     ("has_failed", "seconds"),
-    [(False, 2), (True, 100), (True, 0)],
+    [(False, 2), (True, 160), (True, 0)],
     ids=["short terms", "rare failures", "simultaneous failures"],
 )
 async def test_other_changes_of_leader_are_not_reported(
@@ -81,7 +81,7 @@ async def test_hand_overs_between_candidates_that_failed_long_ago_are_not_report
     requests = [candidacy(await member.session(), has_failed=True) for _ in range(4)]
     for request in requests:
         await member.call(request)
-        await member.wait(100, step=10)
+        await member.wait(160, step=10)
     for request in requests:
         await member.call(ElectionCancel(NS, "cron", request.ticket))
         await member.wait(5)
