@@ -102,12 +102,16 @@ class Work:
             return True
         if isinstance(first.default, int | float | str | bytes):  # Such as `paused=False`.
             return False
+        *scopes, name = self.name.split(".")
+        is_lambda = name == "<lambda>"
+        if first.kind is first.VAR_POSITIONAL and (is_lambda or scopes[-1:] == ["<locals>"]):
+            return True  # A decorator's wrapper, whose function may well require the term.
         _log.warning(
             "%s receives the term in its optional parameter `%s`: if that is intended, name the "
-            "parameter `term` or make it required; otherwise pass `lambda: %s()`",
+            "parameter `term` or make it required; otherwise %s",
             self.name,
             first.name,
-            self.name.split(".")[-1],
+            "make it keyword-only" if is_lambda else f"pass `lambda: {name}()`",
         )
         return True
 

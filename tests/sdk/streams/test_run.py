@@ -284,6 +284,18 @@ async def test_a_blocking_leader_is_not_sent_to_a_thread(client: Client, functio
     assert "to_thread" not in str(raised.value)
 
 
+def decorated(function: Any) -> Any:
+    def wrapper(*args: Any, **options: Any) -> Any:
+        return function(*args, **options)
+
+    return wrapper
+
+
+class Scheduler:
+    def start(self, *args: Any) -> Any:
+        return args[0]
+
+
 @pytest.mark.parametrize(
     ("function", "gets_term", "warns"),
     [
@@ -291,7 +303,9 @@ async def test_a_blocking_leader_is_not_sent_to_a_thread(client: Client, functio
         (lambda anything: anything, True, False),
         (lambda paused=False: paused, False, False),
         (lambda config=None: config, True, True),
-        (lambda *args: args[0], True, True),
+        (lambda *args: args[0], True, False),
+        (decorated(lambda term: term), True, False),
+        (Scheduler().start, True, True),
     ],
 )
 def test_an_optional_parameter_gets_the_term_only_if_it_may_be_meant_for_it(
