@@ -514,6 +514,16 @@ class Sessions:
                 self._shared.setdefault(ttl, session)
             return
 
+    async def _close_unused(self) -> None:
+        """Close the shared sessions that nothing is attached to, here or in the cluster."""
+        for session in list(self._shared.values()):
+            if session.alive and session._is_idle:
+                info = await self._link.call_unasked(SessionGet(session.id))
+                # Unlike these two lists, `holds` includes tickets that have just been canceled.
+                is_empty = info.held == info.awaited == [] and not info.has_keys
+                if is_empty and session._is_idle:
+                    await session.close()
+
     async def close(self, within: Duration) -> None:
         """Close every session of this client, waiting at most ``within`` seconds."""
         within = to_seconds(within, "within")

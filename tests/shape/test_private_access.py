@@ -36,7 +36,7 @@ INTERFACE = [
     Allowed(
         "_grants consumers jobs services signals",
         "_borrow _live _open _in_next_cluster _keep _in_use _users _end _close_in_background "
-        "_explain _releases _link _is_lost_early _registrations",
+        "_explain _releases _link _is_lost_early _registrations _close_unused",
         "What is attached to a session borrows it, keeps it open and reports its loss.",
     ),
     Allowed(

@@ -3,13 +3,14 @@
 `Campaign` decides what follows each attempt to lead. It runs an asynchronous function in a task,
 and an ordinary one in the calling thread, so that Ctrl-C and thread-local resources reach it.
 
-On SIGTERM, `Workers` stops the function, and ends the sessions once it has ended. The call does not
-return meanwhile, because the program would take that for the end of its work.
+On SIGTERM, `Workers` stops the function, and then withdraws the campaign. The call does not return
+meanwhile, because the program would take that for the end of its work.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import signal
 from typing import TYPE_CHECKING, Any, Final
@@ -95,6 +96,8 @@ class Campaign:
         self._task: asyncio.Task[Any] | None = None
         self._scope: Any = None
         """AnyIO's cancel scope around the running function, if the program uses AnyIO."""
+        self._candidacy: Replaceable | None = None
+        """The term of the latest attempt, whether or not it was elected."""
         self._term: Replaceable | None = None
         """The term whose function is running."""
         self._is_in_main_thread = False
@@ -155,6 +158,8 @@ class Campaign:
 
     def _prepare(self, term: Replaceable) -> None:
         term._creation_site = None  # It is never entered if the client closes first.
+        term._ends_on_sigterm = True
+        self._candidacy = term
         if self._has_failed:
             term._ticket_prefix, self._has_failed = _TICKET_AFTER_FAILURE, False
 
@@ -234,6 +239,15 @@ class Campaign:
         else:
             term.asked_to_leave.take(_TERMINATING)
             self._task.cancel(_TERMINATING)
+
+    async def withdraw(self) -> None:
+        """Leave the election, unless the function still runs; release nothing else."""
+        if (term := self._candidacy) is None or self.is_in_function:
+            return
+        with contextlib.suppress(CoordinatorError):
+            await term._withdraw(_TERMINATING)
+            # The expiry of an empty session would count toward the alert about crashed programs.
+            await term._sessions._close_unused()
 
     def interrupt_main_thread(self) -> None:
         """Interrupt the function once, if it is due to stop; runs in the signal handler.

@@ -68,6 +68,7 @@ if TYPE_CHECKING:
 
 FOLLOW_GRANT_AFTER_SECONDS = 0.05
 """Delay before a second stream follows a grant, on a member without the feature `GRANTS`."""
+WITHDRAWAL_POLL_SECONDS = 0.01
 OWNER_PREFIX_BYTES_MAX = 200
 """Leaves room for the serial number: an owner's name has at most 256 bytes."""
 
@@ -216,6 +217,8 @@ class Grant(Held, WarnsIfUnused):
     _owner_prefix = ""
     """Prefix of the generated owner name; the name of the task or thread if empty."""
     _ticket_prefix = _SDK_TICKET
+    _ends_on_sigterm = False
+    """Whether it must not join the queue once SIGTERM is about to end the process."""
     _leave_request: LeaveRequest | None = None
     _health: HealthCheck | None = None
     """The health check that the holder must keep passing."""
@@ -522,6 +525,8 @@ class Grant(Held, WarnsIfUnused):
                 session = self._sessions._live(session) or await self._sessions._borrow(session)
                 if self._kind not in HELD_KINDS:  # Closing the session may not replace its release.
                     session._keep()
+            if self._ends_on_sigterm and self._link.workers.is_terminating:
+                raise SessionLost("the process has received SIGTERM")
             self._session = session
             try:
                 return session, await self._wait_for_outcome(session, deadline)
@@ -594,6 +599,16 @@ class Grant(Held, WarnsIfUnused):
     def _cancel_ticket(self) -> None:
         """Withdraw the ticket, and retry without limit, or nobody would release its grant."""
         release_in_background(self._link, self._make_cancel(), on_end=self._track_release())
+
+    async def _withdraw(self, reason: str) -> None:
+        """Stop waiting for it, or let its caller release it; return once its ticket has ended."""
+        if self._session is None:
+            return
+        if self._state == _WAITING:
+            self.session_lost(reason)
+        while self._state != FREE:  # noqa: ASYNC110 - an event would slow down every grant
+            await asyncio.sleep(WITHDRAWAL_POLL_SECONDS)
+        await self._link.call_unasked(self._make_cancel())
 
     def _make_cancel(self) -> ChangeRequest[Any]:
         return self._cancel_request(self._namespace, self.name, self._ticket)

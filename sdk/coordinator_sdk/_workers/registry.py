@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 DEFAULT_GRACE = 20.0
 """The default grace period in seconds; Kubernetes kills a process 30 s after SIGTERM."""
+WITHDRAW_SECONDS = 1.0
+"""How long SIGTERM waits for the cluster to confirm that the campaigns have ended."""
 
 _log = logging.getLogger("coordinator_sdk")
 
@@ -38,6 +40,9 @@ class Campaign(Protocol):
 
     def stop_function(self) -> None:
         """Make the function stop, without ending its term."""
+
+    async def withdraw(self) -> None:
+        """Leave the election, unless the function still runs; release nothing else."""
 
     def interrupt_main_thread(self) -> None:
         """Raise from the signal handler, if the function is due to stop."""
@@ -191,10 +196,17 @@ class Workers:
     def _leading(self) -> list[Campaign]:
         return [campaign for campaign in self.campaigns.copy() if campaign.is_in_function]
 
-    async def end_sessions(self) -> None:
-        """Release what the client holds before the process ends, unless a leader still works."""
-        if not self._leading():
+    async def release(self, had_workers: bool) -> None:
+        """End the sessions of a client with workers, or else only its campaigns.
+
+        The program runs until the signal takes effect, and may still rely on its other grants.
+        """
+        if had_workers and not self._leading():
             await self._end_sessions()
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WITHDRAW_SECONDS):
+                await asyncio.gather(*(each.withdraw() for each in self.campaigns.copy()))
 
     def signal_passed(self) -> None:
         """Record that the program's own handler has got the signal."""

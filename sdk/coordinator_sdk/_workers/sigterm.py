@@ -18,6 +18,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import logging
 import os
 import signal
 import sys
@@ -40,6 +41,12 @@ MARGIN_SECONDS = 2.0
 RESEND_SECONDS = 0.5
 POLL_SECONDS = 0.1
 """How often a drain checks whether the event loop that it waits for has ended."""
+
+_CHAINED_WARNING = (
+    "a SIGTERM handler has called the one that `elections.run` installed before it, which does not "
+    "end the process in that case: install your handler before you call `elections.run`"
+)
+_log = logging.getLogger("coordinator_sdk")
 
 
 class _State:
@@ -168,6 +175,7 @@ class _Handler:
 
     def __init__(self, previous: Any) -> None:
         self.previous = previous
+        self._has_warned = False
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         PROCESS.generation  # noqa: B018 - notices a fork that Python was not told about
@@ -188,6 +196,9 @@ class _Handler:
                 _thread.start_new_thread(_drain, (active, is_fatal))
                 return
             _submit(active, lambda each: each.drain_for_signal(is_held=False))
+            if running and not (active or callable(self.previous) or self._has_warned):
+                self._has_warned = True
+                _submit(running[:1], lambda _: _warn_of_chaining())
         drained, _state.draining, _state.is_drained = _state.draining, [], False
         try:
             if callable(self.previous):
@@ -201,18 +212,24 @@ class _Handler:
             _release_readers(drained)
 
 
+async def _warn_of_chaining() -> None:
+    """Log from an event loop, because a signal handler may have interrupted a log handler."""
+    _log.warning(_CHAINED_WARNING)
+
+
 def _drain(active: list[Workers], is_fatal: bool) -> None:
     """Drain the workers, and send the signal again; runs in a thread of its own."""
     try:
         grace = max(each.grace for each in active)
         deadline = time.monotonic() + grace
+        with_workers = [each for each in active if each.has_workers]
         _wait(_submit(active, lambda each: each.drain_for_signal(is_held=True)), grace)
         if is_fatal:
             remaining = max(0.0, deadline - time.monotonic())
             _wait(_submit(active, lambda each: each.stop_campaigns(remaining)), remaining)
             # The program is still running, so it must keep its locks during this wait.
             _wait(_submit(active, lambda _: _wait_for_log_handlers()), 0.0)
-            _wait(_submit(active, lambda each: each.end_sessions()), 0.0)
+            _wait(_submit(active, lambda each: each.release(each in with_workers)), 0.0)
     finally:
         _state.is_drained = True
         _pass_on(active)

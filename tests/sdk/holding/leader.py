@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import signal
 import sys
@@ -48,6 +49,8 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
             await consumer.handle(handle)
 
     async with Client(url, grace=0.2 if way == "stubborn" else TTL) as client:
+        if way == "holder":
+            await client.locks.lock(name, ttl=TTL).acquire()
         say("ready")
         await client.elections.run(name, consume if way == "consumer" else work, ttl=TTL)
         say("returned")
@@ -72,6 +75,8 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
         say("returned")
 
     with sync.Client(url, grace=0.2 if way == "stubborn" else TTL) as client:
+        if way == "holder":
+            client.locks.lock(name, ttl=TTL).acquire()
         if is_main:
             say("ready")
             run()
@@ -81,8 +86,20 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
         # Only the main thread can install the handler, which it does in its next call.
         while signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
             client.cluster.ping()
+        if way == "chained":
+            chain_handler()
         say("ready")
         thread.join()
+
+
+def chain_handler() -> None:
+    class Reporter(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            say(record.levelname)
+
+    logging.getLogger("coordinator_sdk").addHandler(Reporter())
+    previous: Any = signal.getsignal(signal.SIGTERM)
+    signal.signal(signal.SIGTERM, lambda *arguments: previous(*arguments))
 
 
 def main(url: str, name: str, client: str, way: str) -> None:

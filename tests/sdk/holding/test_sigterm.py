@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import sync
+from coordinator_sdk.protocol.sessions import SessionInfo
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.marks import VARIANT
 from tests.support.waiting import block_until
@@ -67,6 +68,10 @@ def judge(url: str) -> Iterator[sync.Client]:
         yield client
 
 
+def sessions_of(judge: sync.Client, program: Candidate) -> list[SessionInfo]:
+    return [session for session in judge.sessions.list() if session.pid == program.pid]
+
+
 def terminate_leader(judge: sync.Client, leader: Candidate) -> dict[str, float]:
     """Succeed a leader, check that it had stopped by then, and return its last events."""
     with ThreadPoolExecutor(1) as pool:
@@ -89,7 +94,10 @@ def test_a_leader_cleans_up_and_then_resigns(
 ) -> None:
     with candidate(url, client, way) as leader:
         leader.wait_for("step")
+        assert sessions_of(judge, leader)
         assert "cleaned" in terminate_leader(judge, leader)
+        # An expiry would count toward the alert about crashed programs.
+        block_until("the end of its session", lambda: not sessions_of(judge, leader))
     assert "Traceback" not in capfd.readouterr().err
 
 
@@ -100,6 +108,49 @@ def test_a_candidate_withdraws(url: str, judge: sync.Client, client: str) -> Non
         waiting.terminate()
         assert (waiting.remaining_events(), waiting.returncode) == ({}, -signal.SIGTERM)
         block_until("the withdrawal", lambda: not judge.elections.get("a").waiting)
+        block_until("the end of its session", lambda: not sessions_of(judge, waiting))
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("is_elected", [True, False])
+def test_the_rest_of_the_program_keeps_its_lock(
+    url: str, judge: sync.Client, client: str, is_elected: bool
+) -> None:
+    """The lock shares the term's session, and the program may use it until the process ends."""
+    if not is_elected:
+        judge.elections.lead("a").campaign()
+    with candidate(url, client, "holder") as holder:
+        if is_elected:
+            holder.wait_for("step")
+            terminate_leader(judge, holder)
+        else:
+            block_until("the candidacy", lambda: judge.elections.get("a").waiting)
+            holder.terminate()
+            assert (holder.remaining_events(), holder.returncode) == ({}, -signal.SIGTERM)
+            block_until("the withdrawal", lambda: not judge.elections.get("a").waiting)
+        assert judge.locks.get("a").holders
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_frozen_cluster_does_not_keep_a_candidate_alive(tmp_path: Path, client: str) -> None:
+    with CoordinatorProcess(tmp_path / "data") as member, sync.Client(member.url) as judge:
+        judge.elections.lead("a").campaign()
+        with candidate(member.url, client) as waiting:
+            block_until("the candidacy", lambda: judge.elections.get("a").waiting)
+            member.pause()
+            try:
+                waiting.terminate()
+                assert (waiting.remaining_events(), waiting.returncode) == ({}, -signal.SIGTERM)
+            finally:
+                member.resume()
+
+
+def test_a_later_handler_that_chains_causes_a_warning(url: str) -> None:
+    with candidate(url, "thread", "chained") as leader:
+        leader.wait_for("step")
+        leader.terminate()
+        leader.wait_for("WARNING")
+        leader.wait_for("step")
 
 
 @pytest.mark.parametrize("client", CLIENTS)
@@ -139,6 +190,7 @@ def test_the_workers_of_a_leader_finish_first(url: str, judge: sync.Client) -> N
         assert "handled" in leader.remaining_events()
         assert leader.returncode == -signal.SIGTERM
         block_until("the resignation", lambda: judge.elections.get("a").leader is None)
+        block_until("the end of its sessions", lambda: not sessions_of(judge, leader))
 
 
 @pytest.mark.slow
