@@ -33,7 +33,15 @@ def is_root(authority: x509.Certificate) -> bool:
 
     No list revokes a root: an entry with its serial number means a certificate that it has issued.
     """
-    return authority.subject == authority.issuer
+    if authority.subject != authority.issuer:
+        return False
+    # When a root changes its key, the old key certifies the new one under the same name.
+    try:
+        extension = authority.extensions.get_extension_for_class
+        signing_key = extension(x509.AuthorityKeyIdentifier).value.key_identifier
+        return signing_key in (None, extension(x509.SubjectKeyIdentifier).value.digest)
+    except (x509.ExtensionNotFound, x509.DuplicateExtension, ValueError):
+        return True
 
 
 def read_lists(content: bytes) -> list[x509.CertificateRevocationList]:

@@ -41,6 +41,11 @@ class Hierarchy:
             serial = self.pairs[twin].certificate.serial_number
             self.pairs["root"] = _authority("root", None, self.pairs["root"], serial)
 
+    def change_root_key(self) -> None:
+        """Add ``successor``, a new key with the root's name, and let it certify ``leaf``."""
+        successor = self.pairs["successor"] = _authority("root", self.pairs["root"])
+        self.pairs["leaf"] = new_certificate("leaf", HOSTS, (SERVER, CLIENT), 5, successor)
+
     def write(self, name: str, content: bytes) -> str:
         """Replace a file at once; return its path."""
         (self.folder / "new").write_bytes(content)

@@ -142,6 +142,22 @@ def test_the_verdict_of_a_member(row: Row, side: str, tmp_path: Path) -> None:
     assert (not ours.rejection_reason(connection)) == row.is_admitted
 
 
+@pytest.mark.parametrize("revoked", [(), ("successor",)])
+def test_a_trusted_authority_with_the_name_of_its_root_can_be_revoked(revoked, tmp_path: Path):
+    company = Hierarchy(tmp_path)
+    company.change_root_key()
+    port = TlsPort(
+        "client",
+        *company.identity("member"),
+        ca_file=company.bundle("root", "successor"),
+        crl_file=company.publish([company.list_of("root", *revoked)]),
+    )
+    other = TlsPort("peer", *company.identity("leaf"), ca_file=company.bundle("root"))
+    ours = TlsCredentials(port)
+    connection, _ = agree(ours.server, TlsCredentials(other).client)
+    assert bool(ours.rejection_reason(connection)) == bool(revoked)
+
+
 @each_row
 @pytest.mark.medium
 @pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
