@@ -75,14 +75,19 @@ def overwrite_every_time_limit(patch: pytest.MonkeyPatch) -> None:
 
 
 def keep_the_generated_owner(patch: pytest.MonkeyPatch) -> None:
-    reset = Grant._reset
+    reset, enqueue = Grant._reset, Grant._enqueue
+    kept: dict[Grant, str] = {}
 
     def reset_but_keep_owner(grant: Grant) -> None:
-        owner = "" if grant.reason_lost else grant.owner
+        kept[grant] = "" if grant.reason_lost else grant.owner
         reset(grant)
-        grant._owner = owner or grant.owner
+
+    def enqueue_as_before(grant: Grant, deadline: float | None) -> Any:
+        grant._owner = kept.pop(grant, "") or grant.owner
+        return enqueue(grant, deadline)
 
     patch.setattr(Grant, "_reset", reset_but_keep_owner)
+    patch.setattr(Grant, "_enqueue", enqueue_as_before)
 
 
 def overtake_the_release_of_a_fixed_owner(patch: pytest.MonkeyPatch) -> None:

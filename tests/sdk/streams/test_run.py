@@ -6,8 +6,7 @@ import asyncio
 import contextlib
 import gc
 import logging
-import multiprocessing
-import signal
+import subprocess
 import sys
 import threading
 import time
@@ -345,21 +344,33 @@ def test_a_holder_is_named_after_its_thread(sync_client: sync.Client) -> None:
     assert owner.startswith("billing_0#")
 
 
-def test_a_forked_child_of_a_leader_has_no_signal_handler(sync_client: sync.Client) -> None:
-    """A handler would keep `Process.terminate` from ending a long call into C code."""
+FORKING_LEADER = """
+import multiprocessing, signal, sys
+from coordinator_sdk.sync import Client
 
-    def lead() -> int | None:
-        assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
-        child = multiprocessing.get_context("fork").Process(
-            target=lambda: sys.exit(signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
-        )
-        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-            child.start()
-        child.join()
-        return child.exitcode
+def has_handler():
+    return signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
 
-    assert sync_client.elections.run("a", lead) == 0
-    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+def lead():
+    child = multiprocessing.get_context("fork").Process(target=lambda: print(has_handler()))
+    print(has_handler(), flush=True)
+    child.start()
+    child.join()
+
+with Client(sys.argv[1], namespace=sys.argv[2]) as client:
+    client.elections.run("a", lead)
+    print(has_handler())
+"""
+
+
+def test_a_forked_child_of_a_leader_has_no_signal_handler(member, sync_client: sync.Client) -> None:
+    """A handler would keep `Process.terminate` from ending a long call into C code.
+
+    The leader has its own process, because the workers of other clients would keep the handler.
+    """
+    command = [sys.executable, "-c", FORKING_LEADER, member.url, sync_client.namespace]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    assert done.stdout.split() == ["True", "False", "False"], done.stderr
 
 
 def test_a_thread_is_not_blamed_while_it_waits_for_the_cluster(
