@@ -106,6 +106,12 @@ class StreamNetwork:
             self._sockets = []
         self.bind()
         assert self._sockets is not None
+        for address, listener in self._sockets:
+            try:
+                # Listen here, because uvloop would not report a failure.
+                listener.listen(BACKLOG)
+            except OSError as error:  # Another process has bound the address after we did.
+                raise cannot_listen(address, error) from error
         self._handler = handler
         self._incoming = IncomingLinks(
             handler, self._dialler, self._dialler_of, self._notify, self._traffic
@@ -120,11 +126,6 @@ class StreamNetwork:
         )
         loop = asyncio.get_running_loop()
         for address, listener in self._sockets:
-            try:
-                # Listen here, because uvloop would not report a failure.
-                listener.listen(BACKLOG)
-            except OSError as error:  # another process bound the address after we did
-                raise cannot_listen(address, error) from error
             if address.scheme == "https":
                 self._servers.append(self._tls_listener(listener))
             else:

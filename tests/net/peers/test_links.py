@@ -378,5 +378,6 @@ async def test_an_address_taken_between_bind_and_start_is_reported(machine: Mach
     await first.start(one)
     with pytest.raises(CannotListenForPeers, match="--listen-peer-urls"):
         await second.start(one)
+    await second.start(one, listens=False)  # A single server then runs without its peer port.
     await second.close()
     await first.close()
