@@ -25,7 +25,12 @@ from tests.docs.programs import Background, run
 from tests.support.waiting import block_until
 
 DEFAULT_ADDRESS = "127.0.0.1:2379"
-EXAMPLES = ("/v1/locks/jobs%2Ftickets%2F5", "/v1/locks/jobs/tickets/5")
+EXAMPLES = (
+    "/v1/kv//app/x",
+    "/v1/kv/%2Fapp/x",
+    "/v1/locks/jobs%2Ftickets%2F5",
+    "/v1/locks/jobs/tickets/5",
+)
 """Paths on the pages that have a name in the place of a parameter."""
 AGENT_PATHS = ("/v1/agent/reload",)
 """Paths on the pages that the agent serves, not a member."""
