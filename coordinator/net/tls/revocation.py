@@ -40,7 +40,7 @@ def is_root(authority: x509.Certificate) -> bool:
         extension = authority.extensions.get_extension_for_class
         signing_key = extension(x509.AuthorityKeyIdentifier).value.key_identifier
         return signing_key in (None, extension(x509.SubjectKeyIdentifier).value.digest)
-    except (x509.ExtensionNotFound, x509.DuplicateExtension, ValueError):
+    except Exception:  # The identifiers are optional, and some valid extensions cannot be parsed.
         return True
 
 

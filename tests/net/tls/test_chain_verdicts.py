@@ -5,16 +5,19 @@ from __future__ import annotations
 import shutil
 import subprocess
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 
 import httpx
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
 
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.ports import TlsPort
+from coordinator.net.tls.revocation import is_root
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
 from tests.net.tls.authority import agree
 from tests.net.tls.hierarchy import Hierarchy
@@ -156,6 +159,18 @@ def test_a_trusted_authority_with_the_name_of_its_root_can_be_revoked(revoked, t
     ours = TlsCredentials(port)
     connection, _ = agree(ours.server, TlsCredentials(other).client)
     assert bool(ours.rejection_reason(connection)) == bool(revoked)
+
+
+def test_a_root_with_an_extension_that_cannot_be_parsed_is_a_root(tmp_path: Path) -> None:
+    root = Hierarchy(tmp_path).pairs["root"]
+    name, dates = root.certificate.subject, (datetime(2020, 1, 1), datetime(2120, 1, 1))
+    builder = x509.CertificateBuilder(name, name, root.key.public_key(), 1, *dates)
+    edi_party_name = bytes.fromhex("3007a505a1030c0161")
+    odd = x509.UnrecognizedExtension(x509.ExtensionOID.SUBJECT_ALTERNATIVE_NAME, edi_party_name)
+    certificate = builder.add_extension(odd, critical=False).sign(root.key, hashes.SHA256())
+    with pytest.raises(x509.UnsupportedGeneralNameType):
+        list(certificate.extensions)
+    assert is_root(certificate)
 
 
 @each_row
