@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -19,6 +20,7 @@ import pytest
 from msgspec import Struct
 
 from coordinator.api.registry import Change, ListQuery, Operation
+from coordinator.domains.topics import subscriptions
 from coordinator.node.clients.turns import READERS_MAX, Turns
 from coordinator.state.keyspace import SYSTEM, USER
 from coordinator_sdk.errors import InvalidRequest, NotApplied
@@ -61,6 +63,8 @@ COUNT = 3100
 """The number of objects of each kind. It exceeds `RECORDS_MAX`, so that a full scan fails."""
 RECORDS_MAX = 3000
 """How many records may be read before others get their turn."""
+RECORD_SECONDS = 1e-5
+"""The time that a replay takes for one record, on the clock of these tests."""
 TURNS_MAX = 2000
 """How many turns a test waits for one answer."""
 
@@ -154,6 +158,13 @@ class ReadsPerTurn:
         self._turn()
         self._handle.cancel()
         return self.most
+
+
+@pytest.fixture(autouse=True)
+def _count_replay_time_in_records(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replays have a budget of time, so their reads per turn would depend on the machine."""
+    clock = SimpleNamespace(monotonic=lambda: CountedRecords.read * RECORD_SECONDS)
+    monkeypatch.setattr(subscriptions, "time", clock)
 
 
 def copy_records(small: Small, text: str) -> None:

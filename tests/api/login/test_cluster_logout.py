@@ -59,7 +59,9 @@ async def test_every_member_and_front_end_refuses_the_token(tmp_path: Path, kind
     async with together(tmp_path, password_cost=COST, **settings) as cluster:
         first, second, third = await guard(cluster.members.values())
         await first.add_user("ana", KEYS)
-        token, other = await first.token("ana"), await first.token("ana")
+        token = other = await first.token("ana")
+        while other == token:  # Simple tokens of the same millisecond are equal.
+            other = await first.token("ana")
         if kind == "external":
             now = int(time.time())
             claims = {"iss": "https://id", "aud": "us", "sub": "ana", "iat": now, "exp": now + 600}

@@ -55,7 +55,9 @@ async def test_logging_out_revokes_the_token(tmp_path: Path, setting: str) -> No
     """A logged-out token is rejected however it is written; other tokens stay valid."""
     async with guarded(tmp_path, auth_token=setting) as made:
         await made.add_user("ana", KEYS)
-        one, other = await made.token("ana"), await made.token("ana")
+        one = other = await made.token("ana")
+        while other == one:  # Simple tokens of the same millisecond are equal.
+            other = await made.token("ana")
         key = (await made.request("POST", "/v1/api-keys", {"user": "ana"}, token=other)).json[
             "secret"
         ]
