@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from coordinator.domains.services.model import instance_view
@@ -52,18 +53,24 @@ def _excused_timeout(before: Instance | None, now: Instance, was_paused: bool) -
 
 def _timeout(instance: Instance) -> str:
     reason = instance.sources.probe_reason if instance.sources else instance.status_reason
-    return reason if reason.startswith("no answer within") else ""
+    return _failure(reason) if reason.startswith("no answer within") else ""
+
+
+def _failure(reason: str) -> str:
+    """Return a probe's reason without the member that probed, which it must name."""
+    named = re.fullmatch(r"(.+) \(probed by member '\w+'\)", reason)
+    return named[1] if named else reason and f"{reason}, without a member"
 
 
 def _complaint(before: Instance | None, now: Instance, trouble: str) -> str:
-    if now.status_reason not in ("", MANUAL_REASON, trouble):
+    if now.status_reason != MANUAL_REASON and _failure(now.status_reason) not in ("", trouble):
         return f"at port {now.port} is {now.status}, as {now.status_reason}"
     if (sources := now.sources) is not None:
         if sources.process not in (PASSING, WARNING) and now.status != sources.process:
             return f"said {sources.process}, is {now.status}"
         if sources.probe and now.status in (PASSING, WARNING):
             return f"fails its probe, is {now.status}"
-        if sources.probe_reason not in ("", trouble):
+        if _failure(sources.probe_reason) not in ("", trouble):
             return f"at port {now.port} fails its probe, as {sources.probe_reason}"
         if before is None or before.version != now.version or before.sources is None:
             return ""
