@@ -37,7 +37,9 @@ async def server(
 ) -> AsyncIterator[EtcdServer]:
     """Run an etcd that is full early."""
     program = etcd_program(repository, request.param)
-    flags = ("--unsafe-no-fsync", f"--quota-backend-bytes={8 << 20}")
+    # etcd measures its size when it commits. By default it does that only every 100 ms, in which a
+    # fast machine writes several megabytes.
+    flags = ("--unsafe-no-fsync", f"--quota-backend-bytes={8 << 20}", "--backend-batch-limit=1")
     async with running_etcd(EtcdServer(program, tmp_path, *flags)) as made:
         yield made
 
@@ -126,7 +128,6 @@ async def test_only_accepted_batches_are_in_a_log_that_filled_up(
     are."""
     data = random.Random(1).randbytes(50_000)
     names, refused = [], []
-    # etcd measures its size when it commits, so a fast machine can write far beyond the quota.
     while len(names) < 4000 and len(refused) < 100:
         some = [f"{len(names) + number}" for number in range(20)]
         names += some
