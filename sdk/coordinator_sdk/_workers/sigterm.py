@@ -8,7 +8,8 @@ Repeated signals are ignored during the drain. Workers do not restart afterward,
 continues can still run jobs, including those whose calls waited for the drain.
 
 The functions of `Elections.run` are stopped only if the signal will end the process, so they never
-cause a program's own handler to be wrapped. They stop after the workers, which they may contain.
+cause a program's own handler to be wrapped, and a later one still finds the default action. They
+stop after the workers, which they may contain.
 """
 
 from __future__ import annotations
@@ -18,7 +19,6 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
-import logging
 import os
 import signal
 import sys
@@ -41,12 +41,6 @@ MARGIN_SECONDS = 2.0
 RESEND_SECONDS = 0.5
 POLL_SECONDS = 0.1
 """How often a drain checks whether the event loop that it waits for has ended."""
-
-_CHAINED_WARNING = (
-    "a SIGTERM handler has called the one that `elections.run` installed before it, which does not "
-    "end the process in that case: install your handler before you call `elections.run`"
-)
-_log = logging.getLogger("coordinator_sdk")
 
 
 class _State:
@@ -119,17 +113,20 @@ def reinstall() -> None:
 
 def update() -> None:
     """Install or remove the handler as needed; does nothing outside the main thread."""
-    may_change = _state.is_new or _state.has_new_campaign or _state.handler
+    may_change = _state.is_new or _state.has_new_campaign or _state.handler is not None
     if not may_change or _state.draining or sys.platform == "win32":
         return
     if threading.current_thread() is not threading.main_thread():
         return
     is_new, _state.is_new = _state.is_new, False
-    has_new_campaign, _state.has_new_campaign = _state.has_new_campaign, False
+    _state.has_new_campaign = False
+    active = _state.active()
     with contextlib.suppress(ValueError):  # Only the main interpreter may set handlers.
-        if not _state.active():
+        if not active:
             _uninstall()
-        elif is_new or (has_new_campaign and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL):
+        elif not any(each.has_workers for each in active):
+            _install_for_campaigns()
+        elif is_new:
             _install()
 
 
@@ -143,11 +140,26 @@ def _install() -> None:
         signal.signal(signal.SIGTERM, _state.handler)
 
 
+def _install_for_campaigns() -> None:
+    """Replace the default action, also after a program has restored it."""
+    if not isinstance(_state.handler, _HiddenHandler):
+        _uninstall()
+    if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        _state.handler = _HiddenHandler(signal.SIG_DFL)
+        signal.signal(signal.SIGTERM, _state.handler)
+
+
 def _uninstall() -> None:
     handler, _state.handler = _state.handler, None
-    current = signal.getsignal(signal.SIGTERM)
-    if isinstance(current, _Handler) and current is handler:
-        signal.signal(signal.SIGTERM, current.previous)
+    if handler is not None and handler.is_installed:
+        signal.signal(signal.SIGTERM, handler.previous)
+
+
+def _is_replaced() -> bool:
+    """Whether the program has set a handler of its own over the one of this module."""
+    if isinstance(signal.getsignal(signal.SIGTERM), _Handler):
+        return False
+    return _state.handler is None or not _state.handler.is_installed
 
 
 def _drains_workers(handler: Any) -> bool:
@@ -175,12 +187,16 @@ class _Handler:
 
     def __init__(self, previous: Any) -> None:
         self.previous = previous
-        self._has_warned = False
+
+    @property
+    def is_installed(self) -> bool:
+        """Whether Python calls this handler directly."""
+        return signal.getsignal(signal.SIGTERM) is self
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         PROCESS.generation  # noqa: B018 - notices a fork that Python was not told about
         # If it is not installed, a later handler has called it, and decides when the program ends.
-        is_installed = signal.getsignal(signal.SIGTERM) is self
+        is_installed = self.is_installed
         if _state.draining and is_installed and not _state.is_drained:
             for each in _state.draining:
                 for campaign in each.campaigns.copy():
@@ -196,9 +212,6 @@ class _Handler:
                 _thread.start_new_thread(_drain, (active, is_fatal))
                 return
             _submit(active, lambda each: each.drain_for_signal(is_held=False))
-            if running and not (active or callable(self.previous) or self._has_warned):
-                self._has_warned = True
-                _submit(running[:1], lambda _: _warn_of_chaining())
         drained, _state.draining, _state.is_drained = _state.draining, [], False
         try:
             if callable(self.previous):
@@ -212,9 +225,22 @@ class _Handler:
             _release_readers(drained)
 
 
-async def _warn_of_chaining() -> None:
-    """Log from an event loop, because a signal handler may have interrupted a log handler."""
-    _log.warning(_CHAINED_WARNING)
+class _HiddenHandler(_Handler, int):
+    """A handler that the module `signal` reports as ``SIG_DFL``, so that nobody chains to it.
+
+    Many programs end by calling the previous handler, or by exiting if there was none. Others
+    continue after that call, so a visible handler would break one kind or the other. `signal` turns
+    any integer handler into the constant of that value, and this one has the value of ``SIG_DFL``.
+    """
+
+    def __int__(self) -> int:
+        """Keep `signal.signal` from installing the real ``SIG_DFL`` instead."""
+        raise TypeError("this signal handler is not a number")
+
+    @property
+    def is_installed(self) -> bool:
+        """Whether it is installed, or the default action has been restored."""
+        return signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
 
 def _drain(active: list[Workers], is_fatal: bool) -> None:
@@ -250,7 +276,7 @@ def _pass_on(active: list[Workers]) -> None:
     A signal that arrives just before the main thread blocks does not wake it.
     """
     while _state.draining is active:
-        is_replaced = not isinstance(signal.getsignal(signal.SIGTERM), _Handler)
+        is_replaced = _is_replaced()
         if _has_native_threads():
             _signal_main_thread()
         else:
@@ -268,7 +294,7 @@ def can_interrupt_this_thread() -> bool:
 
 def run_handler_again() -> None:
     """Make the main thread run the handler during a drain, unless the program has replaced it."""
-    if isinstance(signal.getsignal(signal.SIGTERM), _Handler):
+    if not _is_replaced():
         _signal_main_thread()
 
 

@@ -6,9 +6,9 @@ that it prints has an event and the time of the monotonic clock, which all proce
 
 from __future__ import annotations
 
+import _signal
 import asyncio
 import contextlib
-import logging
 import os
 import signal
 import sys
@@ -18,6 +18,8 @@ from typing import Any
 
 from coordinator_sdk import Client, sync
 
+OWN_STATUS = 7
+"""The exit status of a handler that finds the default action before it."""
 STEP_SECONDS = 0.005
 TTL = 600
 """Longer than any test, so that a successor proves a resignation."""
@@ -29,6 +31,7 @@ def say(event: str) -> None:
 
 async def lead_in_task(url: str, name: str, way: str) -> None:
     async def work(term: Any) -> None:
+        install_later_handler(way)
         try:
             while True:
                 say("step")
@@ -58,6 +61,10 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
 
 def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
     def work(term: Any) -> None:
+        if is_main:
+            install_later_handler(way)
+        if way == "restored":
+            client.cluster.ping()
         try:
             while True:
                 if way != "stubborn":
@@ -84,22 +91,27 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
         thread = threading.Thread(target=run, daemon=True)
         thread.start()
         # Only the main thread can install the handler, which it does in its next call.
-        while signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        while not callable(_signal.getsignal(signal.SIGTERM)):
             client.cluster.ping()
-        if way == "chained":
-            chain_handler()
+        install_later_handler(way)
         say("ready")
         thread.join()
 
 
-def chain_handler() -> None:
-    class Reporter(logging.Handler):
-        def emit(self, record: logging.LogRecord) -> None:
-            say(record.levelname)
+def install_later_handler(way: str) -> None:
+    """Install a handler during `run`, in one of the ways that libraries use."""
+    previous = signal.getsignal(signal.SIGTERM)
 
-    logging.getLogger("coordinator_sdk").addHandler(Reporter())
-    previous: Any = signal.getsignal(signal.SIGTERM)
-    signal.signal(signal.SIGTERM, lambda *arguments: previous(*arguments))
+    def chain_or_exit(*arguments: Any) -> None:
+        if callable(previous):
+            previous(*arguments)
+        else:
+            os._exit(OWN_STATUS)
+
+    if way == "chained" or (way == "unless-handled" and previous is signal.SIG_DFL):
+        signal.signal(signal.SIGTERM, chain_or_exit)
+    elif way == "restored":
+        signal.signal(signal.SIGTERM, signal.signal(signal.SIGTERM, chain_or_exit))
 
 
 def main(url: str, name: str, client: str, way: str) -> None:

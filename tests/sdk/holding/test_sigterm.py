@@ -17,6 +17,7 @@ import pytest
 from coordinator_sdk import sync
 from coordinator_sdk.protocol.sessions import SessionInfo
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.sdk.holding.leader import OWN_STATUS
 from tests.support.marks import VARIANT
 from tests.support.waiting import block_until
 
@@ -87,7 +88,12 @@ def terminate_leader(judge: sync.Client, leader: Candidate) -> dict[str, float]:
 
 @pytest.mark.parametrize(
     ("client", "way"),
-    [*((client, "plain") for client in CLIENTS), ("async", "asleep"), ("sync", "asleep")],
+    [
+        *((client, "plain") for client in CLIENTS),
+        ("async", "asleep"),
+        ("sync", "asleep"),
+        ("sync", "restored"),
+    ],
 )
 def test_a_leader_cleans_up_and_then_resigns(
     url: str, judge: sync.Client, client: str, way: str, capfd: pytest.CaptureFixture[str]
@@ -145,12 +151,14 @@ def test_a_frozen_cluster_does_not_keep_a_candidate_alive(tmp_path: Path, client
                 member.resume()
 
 
-def test_a_later_handler_that_chains_causes_a_warning(url: str) -> None:
-    with candidate(url, "thread", "chained") as leader:
+@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("way", ["chained", "unless-handled"])
+def test_a_later_handler_finds_the_default_action(url: str, client: str, way: str) -> None:
+    with candidate(url, client, way) as leader:
         leader.wait_for("step")
         leader.terminate()
-        leader.wait_for("WARNING")
-        leader.wait_for("step")
+        assert "cleaned" not in leader.remaining_events()
+        assert leader.returncode == OWN_STATUS
 
 
 @pytest.mark.parametrize("client", CLIENTS)

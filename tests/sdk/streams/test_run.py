@@ -345,11 +345,11 @@ def test_a_holder_is_named_after_its_thread(sync_client: sync.Client) -> None:
 
 
 FORKING_LEADER = """
-import multiprocessing, signal, sys
+import _signal, multiprocessing, signal, sys
 from coordinator_sdk.sync import Client
 
 def has_handler():
-    return signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+    return callable(_signal.getsignal(signal.SIGTERM))
 
 def lead():
     child = multiprocessing.get_context("fork").Process(target=lambda: print(has_handler()))
