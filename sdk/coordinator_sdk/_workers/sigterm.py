@@ -119,13 +119,13 @@ def update() -> None:
     if threading.current_thread() is not threading.main_thread():
         return
     is_new, _state.is_new = _state.is_new, False
-    _state.has_new_campaign = False
+    has_new_campaign, _state.has_new_campaign = _state.has_new_campaign, False
     active = _state.active()
     with contextlib.suppress(ValueError):  # Only the main interpreter may set handlers.
         if not active:
             _uninstall()
         elif not any(each.has_workers for each in active):
-            _install_for_campaigns()
+            _update_for_campaigns(is_new or has_new_campaign)
         elif is_new:
             _install()
 
@@ -140,13 +140,32 @@ def _install() -> None:
         signal.signal(signal.SIGTERM, _state.handler)
 
 
-def _install_for_campaigns() -> None:
-    """Replace the default action, also after a program has restored it."""
-    if not isinstance(_state.handler, _HiddenHandler):
+def _update_for_campaigns(is_new: bool) -> None:
+    """Replace only the default action, and only once, because the program may restore it."""
+    handler = _state.handler
+    if handler is not None and not isinstance(handler, _HiddenHandler):  # The workers have ended.
+        if handler.is_installed and not callable(handler.previous):
+            _install_hidden()  # Removing the old handler first would let a signal end the process.
+            return
         _uninstall()
-    if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        _state.handler = _HiddenHandler(signal.SIG_DFL)
-        signal.signal(signal.SIGTERM, _state.handler)
+    if is_new and _has_default_action():
+        _install_hidden()
+
+
+def _install_hidden() -> None:
+    _state.handler = _HiddenHandler(signal.SIG_DFL)
+    signal.signal(signal.SIGTERM, _state.handler)
+
+
+def _has_default_action() -> bool:
+    """Ask the system, because `signal` overlooks handlers that C code sets, such as gevent's."""
+    try:
+        import ctypes  # Only leaders need it, and some builds of Python lack it.
+
+        prototype = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_int)
+        return bool(prototype(("PyOS_getsig", ctypes.pythonapi))(signal.SIGTERM) == signal.SIG_DFL)
+    except (ImportError, AttributeError):
+        return signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
 
 def _uninstall() -> None:

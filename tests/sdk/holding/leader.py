@@ -9,12 +9,14 @@ from __future__ import annotations
 import _signal
 import asyncio
 import contextlib
+import faulthandler
 import os
 import signal
 import sys
 import threading
 import time
 from typing import Any
+from unittest.mock import patch
 
 from coordinator_sdk import Client, sync
 
@@ -61,9 +63,13 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
 
 def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
     def work(term: Any) -> None:
+        if way == "chained-after-job":
+            with patch.object(signal, "signal", wraps=signal.signal) as installing:
+                client.jobs.once(name, lambda: None)
+            if any(call.args[1] is signal.SIG_DFL for call in installing.call_args_list):
+                os._exit(1)  # A signal at that moment would have skipped the cleanup.
         if is_main:
             install_later_handler(way)
-        if way == "restored":
             client.cluster.ping()
         try:
             while True:
@@ -108,7 +114,7 @@ def install_later_handler(way: str) -> None:
         else:
             os._exit(OWN_STATUS)
 
-    if way == "chained" or (way == "unless-handled" and previous is signal.SIG_DFL):
+    if way.startswith("chained") or (way == "unless-handled" and previous is signal.SIG_DFL):
         signal.signal(signal.SIGTERM, chain_or_exit)
     elif way == "restored":
         signal.signal(signal.SIGTERM, signal.signal(signal.SIGTERM, chain_or_exit))
@@ -117,6 +123,8 @@ def install_later_handler(way: str) -> None:
 def main(url: str, name: str, client: str, way: str) -> None:
     if way == "handler":
         signal.signal(signal.SIGTERM, lambda *_: say("signaled"))
+    elif way == "handler-in-c":
+        faulthandler.register(signal.SIGTERM)
     if client == "async":
         asyncio.run(lead_in_task(url, name, way))
     else:

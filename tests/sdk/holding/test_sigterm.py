@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import signal
 import subprocess
@@ -88,12 +89,7 @@ def terminate_leader(judge: sync.Client, leader: Candidate) -> dict[str, float]:
 
 @pytest.mark.parametrize(
     ("client", "way"),
-    [
-        *((client, "plain") for client in CLIENTS),
-        ("async", "asleep"),
-        ("sync", "asleep"),
-        ("sync", "restored"),
-    ],
+    [*((client, "plain") for client in CLIENTS), ("async", "asleep"), ("sync", "asleep")],
 )
 def test_a_leader_cleans_up_and_then_resigns(
     url: str, judge: sync.Client, client: str, way: str, capfd: pytest.CaptureFixture[str]
@@ -151,14 +147,38 @@ def test_a_frozen_cluster_does_not_keep_a_candidate_alive(tmp_path: Path, client
                 member.resume()
 
 
-@pytest.mark.parametrize("client", CLIENTS)
-@pytest.mark.parametrize("way", ["chained", "unless-handled"])
+@pytest.mark.parametrize(
+    ("client", "way"),
+    [*itertools.product(CLIENTS, ["chained", "unless-handled"]), ("sync", "chained-after-job")],
+)
 def test_a_later_handler_finds_the_default_action(url: str, client: str, way: str) -> None:
     with candidate(url, client, way) as leader:
         leader.wait_for("step")
         leader.terminate()
         assert "cleaned" not in leader.remaining_events()
         assert leader.returncode == OWN_STATUS
+
+
+@pytest.mark.parametrize("client", ["async", "sync"])
+def test_a_program_can_restore_the_default_action(url: str, client: str) -> None:
+    """Handlers do that to end the process themselves, or to let a second signal end it."""
+    with candidate(url, client, "restored") as leader:
+        leader.wait_for("step")
+        leader.terminate()
+        assert "cleaned" not in leader.remaining_events()
+        assert leader.returncode == -signal.SIGTERM
+
+
+@pytest.mark.parametrize("client", ["async", "sync"])
+def test_a_handler_that_c_code_has_set_stays(
+    url: str, client: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """The module `signal` reports the default action for it, as for `gevent.signal_handler`."""
+    with candidate(url, client, "handler-in-c") as leader:
+        leader.wait_for("step")
+        leader.terminate()
+        block_until("its traceback", lambda: "leader.py" in capfd.readouterr().err)
+        assert leader.poll() is None
 
 
 @pytest.mark.parametrize("client", CLIENTS)
