@@ -13,6 +13,7 @@ from coordinator.api.monitoring.formatting import span
 from coordinator_sdk import Client, InvalidRequest, Lock
 from coordinator_sdk.cluster import ClusterEvent, ClusterFinding
 from coordinator_sdk.testing import EmbeddedCoordinator, embedded
+from tests.api.monitoring.helpers import pass_a_second
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -32,7 +33,7 @@ async def finding(
             if found.kind == kind:
                 return found
         if server is not None:
-            server.clock.advance(5)
+            await pass_a_second(server, client)
 
 
 async def event(client: Client, kind: str, name: str) -> ClusterEvent:
@@ -51,9 +52,12 @@ async def waiting(client: Client, lock: Lock) -> AsyncIterator[None]:
         pass
     try:
         yield
-    finally:
-        await task
-        await lock.release()
+    except BaseException:
+        # The holder has not released the lock, so waiting would hide the failure.
+        task.cancel()
+        raise
+    await task
+    await lock.release()
 
 
 async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinator) -> None:
@@ -77,7 +81,6 @@ async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinat
             await holder.release()
         server.clock.advance(10)
         over = await event(client, "lock_stuck_over", "nightly")
-        # On a shared log, minutes may have passed until the member has made the finding.
         held = span(over.time_ms - found.since_ms)
         assert (over.level, over.what) == ("info", f"Resolved: lock 'nightly' was held for {held}")
         assert all(each.kind != "lock_stuck" for each in await client.cluster.findings())

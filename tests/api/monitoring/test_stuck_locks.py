@@ -11,6 +11,7 @@ from coordinator.api.monitoring.thresholds import RECENT_MS
 from coordinator.state.grants.contention import LOCKS_MAX, Contention
 from coordinator_sdk import AcquireTimeout, Client
 from coordinator_sdk.testing import embedded
+from tests.api.monitoring.helpers import pass_a_second
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -39,7 +40,7 @@ async def stuck(client):
 
 async def until_stuck(server, client, names):
     while await stuck(client) != names:
-        server.clock.advance(5)
+        await pass_a_second(server, client)
 
 
 async def test_locks_are_stuck_only_if_callers_ask_for_them(server):
