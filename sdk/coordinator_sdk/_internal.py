@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any
 
 from ._base.cancellations import count_cancellations as count_cancellations
+from ._connection.cluster_check import check_cluster
+from ._connection.endpoints import parse_endpoint
+from ._connection.websocket import WebSocket
 from .cluster._backup_download import Download as Download
 
 if TYPE_CHECKING:
@@ -25,6 +29,22 @@ def connection_of(client: Client) -> ClusterConnection:
 def use_only_given_endpoints(client: Client) -> None:
     """Keep a client that has not connected yet from failing over to other members."""
     client._link.use_only_given_endpoints()
+
+
+async def check_address(url: str, cluster: int, timeout: float) -> None:
+    """Return once a plain-text address has shown that it belongs to a cluster.
+
+    Raises:
+        CoordinatorError: It does not belong to that cluster.
+        OSError: It did not answer.
+    """
+    socket = WebSocket(parse_endpoint(url), lambda _: None, lambda _: None, lambda: None)
+    try:
+        async with asyncio.timeout(timeout):
+            await socket.dial(None, None, timeout)
+            await check_cluster(socket, cluster)
+    finally:
+        socket.abort(ConnectionAbortedError())
 
 
 async def disconnect(client: Client) -> None:

@@ -62,6 +62,7 @@ class Leadership(Replaceable):
     """
 
     _kind = "elections"
+    _is_background = True
     _noun = "leadership"
     _lost_error_type = LeadershipLost
     _release_request = ElectionResign
@@ -246,7 +247,7 @@ class Elections(HandsOver[ElectionInfo]):
         the error, and campaigns again after a pause that doubles from 1 s to 60 s.
 
         On SIGTERM, unless the program handles that signal itself, the function is cancelled. Once
-        it has ended, the process resigns and terminates.
+        it has ended, the process terminates, and resigns as its last act.
 
         Args:
             name: Name of the election.

@@ -43,11 +43,15 @@ _HOLDINGS: pytest.StashKey[Holdings] = pytest.StashKey()
 _HAS_FAILED: pytest.StashKey[bool] = pytest.StashKey()
 _FIXTURES: pytest.StashKey[set[pytest.FixtureDef[object]]] = pytest.StashKey()
 _SHARED_OPTION = "coordinator_shared_server"
+_NAMESPACE_OPTION = "coordinator_namespace"
+_ROLE_OPTION = "coordinator_role"
 _SHARED_SERVER: pytest.StashKey[EmbeddedCoordinator] = pytest.StashKey()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Declare the setting."""
+    """Declare the settings."""
+    parser.addini(_NAMESPACE_OPTION, "the namespace of all clients; sets COORDINATOR_NAMESPACE")
+    parser.addini(_ROLE_OPTION, "enable authentication, and give all clients this role: shop-app")
     parser.addini(
         _SHARED_OPTION,
         "start one Coordinator server for all tests, before the application is imported",
@@ -58,8 +62,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
-    """Start the shared server before pytest-django or a conftest imports the application."""
+    """Set the environment before pytest-django or a conftest imports the application."""
+    _set_namespace(early_config)
     _start_shared_server(early_config)
+
+
+def _set_namespace(config: pytest.Config) -> None:
+    """Select the project's namespace, if it has one, until pytest ends."""
+    if namespace := config.getini(_NAMESPACE_OPTION):
+        monkeypatch = pytest.MonkeyPatch()
+        config.add_cleanup(monkeypatch.undo)
+        monkeypatch.setenv("COORDINATOR_NAMESPACE", namespace)
+        monkeypatch.delenv("COORDCTL_NAMESPACE", raising=False)  # coordctl prefers it.
 
 
 def _start_shared_server(config: pytest.Config) -> None:
@@ -70,10 +84,10 @@ def _start_shared_server(config: pytest.Config) -> None:
 
     stack = contextlib.ExitStack()
     config.add_cleanup(stack.close)
-    server = stack.enter_context(fixture_server([], is_cluster=False))
+    server = stack.enter_context(fixture_server([], config.getini(_ROLE_OPTION)))
     config.stash[_SHARED_SERVER] = server
     monkeypatch = stack.enter_context(pytest.MonkeyPatch.context())
-    _redirect_clients(monkeypatch, server.url)
+    _redirect_clients(config, monkeypatch, server.url)
     for kind in ("CACERT", "CERT", "KEY"):
         monkeypatch.delenv(f"COORDINATOR_{kind}", raising=False)
     config.pluginmanager.register(_SharedServerPlugin())
@@ -94,19 +108,25 @@ class _SharedServerPlugin:
                 server.start()
 
 
-def _redirect_clients(monkeypatch: pytest.MonkeyPatch, url: str) -> None:
-    """Point default clients at ``url``, without credentials."""
+def _redirect_clients(config: pytest.Config, monkeypatch: pytest.MonkeyPatch, url: str) -> None:
+    """Point default clients at ``url``, with no credential other than that of the test's role."""
+    from .testing._program import APPLICATION_USER
+
     monkeypatch.setenv("COORDINATOR_ENDPOINTS", url)
     if "COORDCTL_ENDPOINTS" in os.environ:  # coordctl prefers it.
         monkeypatch.setenv("COORDCTL_ENDPOINTS", url)
     for kind in ("API_KEY", "TOKEN", "USER", "PASSWORD"):
         monkeypatch.delenv(f"COORDINATOR_{kind}", raising=False)
         monkeypatch.delenv(f"COORDINATOR_{kind}_FILE", raising=False)
+    if config.getini(_ROLE_OPTION):
+        monkeypatch.setenv("COORDINATOR_USER", APPLICATION_USER)
+        monkeypatch.setenv("COORDINATOR_PASSWORD", APPLICATION_USER)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Declare the marker."""
-    _start_shared_server(config)  # A plugin that a conftest loads misses the earlier hook.
+    _set_namespace(config)  # A plugin that a conftest loads misses the earlier hook.
+    _start_shared_server(config)
     config.addinivalue_line(
         "markers",
         f"{MAY_HOLD}(*names): the test may end while it holds locks, permits, leaderships or "
@@ -193,10 +213,10 @@ def coordinator_options() -> list[str]:
 def _tracking(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, url: str
 ) -> Iterator[None]:
-    """Point default clients at ``url``, without credentials, and track what they acquire."""
+    """Point default clients at ``url``, and track what they acquire."""
     # A module that this test imports first must not keep the address of a short-lived server.
     if _SHARED_SERVER not in request.config.stash:
-        _redirect_clients(monkeypatch, url)
+        _redirect_clients(request.config, monkeypatch, url)
     with _detecting_leaks(request):
         yield
 
@@ -240,7 +260,8 @@ def coordinator_server(
     with contextlib.ExitStack() as stack:
         server = request.config.stash.get(_SHARED_SERVER, None)
         if server is None or coordinator_options:
-            server = stack.enter_context(fixture_server(coordinator_options, is_cluster=False))
+            role = request.config.getini(_ROLE_OPTION)
+            server = stack.enter_context(fixture_server(coordinator_options, role))
         with _tracking(request, monkeypatch, server.url):
             yield server
 
@@ -254,7 +275,8 @@ def coordinator_cluster(
     """A three-member cluster for this test alone; ``Client()`` connects to it."""
     from .testing._program import fixture_server
 
-    with fixture_server(coordinator_options, is_cluster=True) as cluster:
+    role = request.config.getini(_ROLE_OPTION)
+    with fixture_server(coordinator_options, role, is_cluster=True) as cluster:
         with _tracking(request, monkeypatch, cluster.url):
             yield cluster
 

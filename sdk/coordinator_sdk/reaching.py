@@ -81,17 +81,15 @@ async def first_of(
             done, running = await asyncio.wait(
                 running, timeout=delay_s if pending else None, return_when=asyncio.FIRST_COMPLETED
             )
-            failed = {attempt: attempt.exception() for attempt in done}
-            successes = [attempt.result() for attempt in done if failed[attempt] is None]
+            failures = [error for attempt in done if (error := attempt.exception()) is not None]
+            successes = [attempt.result() for attempt in done if attempt.exception() is None]
             for late in successes[1:]:
                 discard(late)
             if successes:
                 return successes[0]
-            for error in failed.values():
+            for error in failures:
                 if not isinstance(error, OSError):
-                    raise error or RuntimeError(
-                        "internal error: a connection attempt finished without a result"
-                    )
+                    raise error
                 errors.append(error)
     finally:
         for attempt in running:

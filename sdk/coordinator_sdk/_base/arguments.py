@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import functools
-import logging
 import time
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
@@ -134,6 +132,11 @@ def to_milliseconds(seconds: Duration, name: str) -> int:
     return max(1, round(seconds * 1000)) if seconds else 0
 
 
+def unchecked_seconds(value: Duration) -> float:
+    """Convert any duration to seconds, even the negative remainder of a deadline."""
+    return value.total_seconds() if isinstance(value, timedelta) else value
+
+
 def _bounded_seconds(value: Duration, name: str) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, _NUMBER):
@@ -229,7 +232,7 @@ def check_seconds(value: Any, name: str) -> float:
     Raises:
         InvalidRequest: It is not.
     """
-    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    seconds: object = unchecked_seconds(value)
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds > 0:
         raise InvalidRequest(
             f"{name}: must be a positive number of seconds, got {value!r}", field=name
@@ -237,20 +240,10 @@ def check_seconds(value: Any, name: str) -> float:
     return seconds
 
 
-@overload
-def check_timeout(timeout: Duration, name: str = "timeout") -> float: ...
-@overload
-def check_timeout(timeout: None, name: str = "timeout") -> None: ...
-def check_timeout(timeout: Duration | None, name: str = "timeout") -> float | None:
+def check_timeout(timeout: Duration | None) -> float | None:
     """Check that a timeout is a duration or None, and return it in seconds.
 
     Raises:
         InvalidRequest: It is neither.
     """
-    return to_seconds(timeout, name)
-
-
-@functools.cache
-def warn_of_override(ignored: str, winner: str) -> None:
-    """Warn once that an argument has no effect because of another."""
-    logging.getLogger("coordinator_sdk").warning("%s is ignored in favor of %s", ignored, winner)
+    return to_seconds(timeout, "timeout")

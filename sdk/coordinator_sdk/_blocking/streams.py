@@ -60,8 +60,6 @@ class SyncReceives(SyncIterator[T], Generic[T]):
     def receive(self, timeout: Duration | None = None) -> T | None:
         """See the asynchronous method."""
         receive = partial(self._receive, self._inner, check_timeout(timeout))
-        if timeout is not None:
-            self._portal.connect_in_background()
         return self._portal.run(receive, self._keep_received)
 
     async def _receive(self, inner: Receives[T], timeout: float | None) -> T | None:

@@ -13,18 +13,17 @@ import threading
 import weakref
 from typing import TYPE_CHECKING
 
+from .._parts.part import REMIND_SECONDS, UNSTARTED
 from .background import ClientThread
 
 if TYPE_CHECKING:
     from .portal import Portal
 
-WARN_AFTER_SECONDS = 5.0
-
 _log = logging.getLogger("coordinator_sdk")
 
 
 class _Reminder:
-    """Logs one warning if a watched client is still unconnected after `WARN_AFTER_SECONDS`."""
+    """Logs one warning if a watched client is still unconnected after `REMIND_SECONDS`."""
 
     def __init__(self) -> None:
         self._portals: weakref.WeakSet[Portal] = weakref.WeakSet()
@@ -65,11 +64,8 @@ class _Reminder:
             thread.join()
 
     def _wait(self, is_stopped: threading.Event) -> None:
-        if not is_stopped.wait(WARN_AFTER_SECONDS) and self._portals:
-            _log.warning(
-                "a client has handlers or schedules, but is not connected, so they do not run: "
-                "call connect() or use it in `with`; in a server that forks, do so in each worker"
-            )
+        if not is_stopped.wait(REMIND_SECONDS) and self._portals:
+            _log.warning(UNSTARTED)
 
 
 reminder = _Reminder()

@@ -1,4 +1,4 @@
-"""Warn if uWSGI runs without the options that a client's background thread needs."""
+"""Checks that uWSGI runs with the options that a client's background thread needs."""
 
 from __future__ import annotations
 
@@ -7,21 +7,23 @@ import sys
 from functools import cache
 from typing import Any
 
+from ..errors import InvalidRequest
+
 _log = logging.getLogger("coordinator_sdk")
 _SAFE_FORK_OPTIONS = ("py-call-uwsgi-fork-hooks", "lazy-apps", "lazy")
 """With any of these, uWSGI does not fork while the client's thread holds the GIL."""
 
 
 @cache
-def warn_about_uwsgi_options() -> None:
-    """Log one warning for each missing option; does nothing outside uWSGI."""
+def check_uwsgi_options() -> None:
+    """Raise `InvalidRequest` if uWSGI has no threads, and warn once if it lacks the fork hooks."""
     uwsgi: Any = sys.modules.get("uwsgi")
     options = getattr(uwsgi, "opt", None)
     if not isinstance(options, dict):
         return
     if not getattr(uwsgi, "has_threads", True):
-        _log.warning(
-            "uWSGI runs without threads, so idle workers lose their locks and registrations: "
+        raise InvalidRequest(
+            "uWSGI runs without threads, so idle workers would lose their locks and registrations: "
             "start it with --enable-threads"
         )
     if not any(_is_enabled(options.get(name, False)) for name in _SAFE_FORK_OPTIONS):

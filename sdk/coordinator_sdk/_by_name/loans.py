@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from .._base.arguments import Duration, to_seconds
-from .._base.filters import to_tags
+from .._base.filters import by_version, to_tags
 from ..errors import Unavailable
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ class Selection:
         version: str,
         keep_expired: Duration,
     ) -> None:
+        by_version(version)
         self.zone, self.disk, self.version = zone, disk, version
         self.tags = to_tags(tags)
         self.keep_seconds = to_seconds(keep_expired, "keep_expired")

@@ -7,7 +7,6 @@ redirects and authentication therefore belong to the service, whichever instance
 from __future__ import annotations
 
 import contextlib
-import logging
 import ssl
 import time
 import weakref
@@ -32,11 +31,9 @@ from .followed import SyncFollowedServices
 from .loans import LookupTimeouts, Selection
 
 if TYPE_CHECKING:
-    import os
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from .. import sync
-    from .._base.arguments import Duration
     from ..picker import Pick
 
 POOLS_MAX: Final = 100
@@ -44,8 +41,6 @@ POOLS_MAX: Final = 100
 IDLE_SECONDS: Final = 60.0
 """The connections to an instance that got no request for this long yield to a new instance."""
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-
-_log: Final = logging.getLogger("coordinator_sdk")
 
 
 class NowhereToConnect(NoInstance, requests.ConnectionError, code=""):
@@ -201,20 +196,10 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
     _no_instance = NowhereToConnect
     _timed_out = ConnectTimeout
 
-    def __init__(
-        self,
-        client: sync.Client,
-        zone: str,
-        disk: str | os.PathLike[str] | None,
-        tags: Sequence[str],
-        version: str,
-        keep_expired: Duration,
-        pool_maxsize: int,
-    ) -> None:
+    def __init__(self, client: sync.Client, selection: Selection, pool_maxsize: int) -> None:
         self._pool_maxsize = pool_maxsize
         self._max_retries = urllib3.Retry(0, read=False)  # The default of requests.
-        self._must_explain_retries = False
-        super().__init__(client, Selection(zone, disk, tags, version, keep_expired))
+        super().__init__(client, selection)
 
     def _open_pools(self) -> None:
         self._to_instances = _InstanceAdapter(POOLS_MAX, self._pool_maxsize)
@@ -230,7 +215,6 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
     @max_retries.setter
     def max_retries(self, retries: urllib3.Retry) -> None:
         self._max_retries = self._to_other_hosts.max_retries = retries
-        self._must_explain_retries = bool(retries) and getattr(retries, "total", None) != 0
 
     def send(
         self,
@@ -261,13 +245,6 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
     def _send_to_service(
         self, service: str, request: requests.PreparedRequest, options: dict[str, Any]
     ) -> requests.Response:
-        if self._must_explain_retries:
-            self._must_explain_retries = False
-            _log.warning(
-                "max_retries applies only to hosts that are not services: a call to %r tries other "
-                "instances if it cannot connect, and is not repeated after an error status",
-                service,
-            )
         timeouts = _timeouts_of(options["timeout"])
         picker, method = self._picker_of(service, timeouts), request.method or ""
         is_replayable = request.body is None or isinstance(request.body, bytes | str)

@@ -11,8 +11,8 @@ States
     Calls wait, and leases are suspended. `reconnect` tries the standby, and then the endpoints. The
     first greeting leads to *serving*, or to *leaderless* if its member has no leader.
 *Serving* (`Conversation.is_registered`)
-    All calls are sent. A broken socket, a silent member (`heartbeat`), a failed renewal or a stuck
-    call leads to *connecting*.
+    All calls are sent. A broken socket, a silent member (`heartbeat`) or a failed renewal leads to
+    *connecting*. A slow call does not: a member that has stalled reports that it has no leader.
 *Leaderless* (`LeaderSearch.since`)
     Reads are sent, and changes wait. Finding another member with a leader leads to *moving*. If
     this member finds one, a registered client is *serving* again, and any other is *moving*.
@@ -40,6 +40,7 @@ is frozen                  no answer in 0.5 s, then none to a ping   6.3 s    2.
 is frozen, via a balancer  the same, until `renewal.FAILOVER_SHARE`  5.1 s    3.9 s
 is cut off from its peers  its notice, after two election timeouts   5.3 s    3.7 s
 answers only pings         no answer to a renewal for half the TTL   8.3 s    0.7 s
+is cut off with a leader   its notice, at the next poll for votes    6.0 s    3.0 s
 =========================  ========================================  =======  =========
 
 The time left must cover a greeting and a renewal, which both need the leader, and a handshake
@@ -51,5 +52,5 @@ A client can notice a frozen member after about a second, through a report on it
 it is too new for one, by comparing members during a call (`heartbeat`).
 
 A member that is cut off in only one direction notices that one to two seconds later. Between
-distant members, the default TTL may then be too short; docs/availability.md has the TTLs to use.
+distant members, the default TTL may then be too short; docs/guarantees.md has the TTLs to use.
 """

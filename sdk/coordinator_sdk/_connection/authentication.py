@@ -25,13 +25,10 @@ from .conversation import NEVER
 from .process import generator
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from ..protocol.cluster import HelloResult
     from .connect_timeouts import ConnectTimeouts
-    from .conversation import Conversation
-    from .endpoints import RetryPolicy
-    from .identity import CredentialProvider, Proof
+    from .connection import ClusterConnection
+    from .identity import Proof
     from .websocket import WebSocket
 
 AGENT = "coordinator-sdk/{} Python/{}.{}.{}".format(__version__, *sys.version_info)
@@ -40,29 +37,12 @@ ANSWER_SECONDS_MAX = 10.0
 
 
 class Authentication:
-    """Sends the proofs of a `CredentialProvider` on the connections of one client.
+    """Sends the proofs of a client's `CredentialProvider` on each of its sockets."""
 
-    Args:
-        credentials: Builds the proofs.
-        conversation: The conversation.
-        policy: Sets the backoff after a refusal.
-        wake: Schedules the sending of queued calls.
-        on_crash: Receives an unexpected exception of a proof.
-    """
-
-    def __init__(
-        self,
-        credentials: CredentialProvider,
-        conversation: Conversation,
-        policy: RetryPolicy,
-        wake: Callable[[], None],
-        on_crash: Callable[[Exception], None],
-    ) -> None:
-        self._credentials = credentials
-        self._conversation = conversation
-        self._policy = policy
-        self._wake = wake
-        self._on_crash = on_crash
+    def __init__(self, connection: ClusterConnection) -> None:
+        self._connection = connection
+        self._credentials = credentials = connection.credentials
+        self._conversation = conversation = connection.conversation
         self._task: asyncio.Task[None] | None = None
         self._failure: CoordinatorError | None = None
         self._failures = 0
@@ -156,19 +136,19 @@ class Authentication:
                 self._conversation.submit(
                     PendingCall(proof, decode, mode=NO_RETRY, sink=answer, limit=ANSWER_SECONDS_MAX)
                 )
-                self._wake()
+                self._connection.wake()
                 is_done = await self._await_proof(proof, answer, sent_at)
                 if is_done or not isinstance(proof, Login):
                     break  # Otherwise the password was replaced meanwhile.
         except CoordinatorError as error:
             failure = error
         except Exception as crash:
-            self._on_crash(crash)
+            self._connection.on_crash(crash)
         self._task = None
         if failure is not None:
             self._failures += 1
             self._failure = failure
-            self._retry_at = now() + self._policy.pause(self._failures, generator.random)
+            self._retry_at = now() + self._connection.policy.pause(self._failures, generator.random)
             credentials.postpone(self._retry_at, failure)
         if self._conversation.greeted:
             if failure is None or isinstance(failure, Unauthenticated):
@@ -177,7 +157,7 @@ class Authentication:
                 self._conversation.reauth.is_requested = bool(self._conversation.reauth.calls)
         if isinstance(failure, ConnectFailed):
             self._end_denied_streams()
-        self._wake()
+        self._connection.wake()
 
     def _end_denied_streams(self) -> None:
         """End the streams of a revoked token, because the token function offers no other."""

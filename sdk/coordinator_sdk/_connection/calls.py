@@ -79,7 +79,6 @@ class PendingCall(Struct, eq=False):
         attempts: How often the cluster refused it with a retryable error.
         refusal: The last such error, until the call is sent again.
         in_doubt: Whether an earlier attempt may have been applied, as when its connection broke.
-        moves: How often it got no answer for so long that the client tried to change members.
         was_reauthenticated: Whether it was already retried after authenticating again.
     """
 
@@ -95,7 +94,6 @@ class PendingCall(Struct, eq=False):
     attempts: int = 0
     refusal: CoordinatorError | None = None
     in_doubt: bool = False
-    moves: int = 0
     was_reauthenticated: bool = False
 
     def fail(self, error: BaseException) -> None:
@@ -217,18 +215,19 @@ class RenewalSink(Sink):
         self, renewals: LeaseRenewals, leases: Sequence[int], now: Callable[[], float]
     ) -> None:
         self.call: PendingCall | None = None
-        self.is_pending = True
+        """The keepalive, until it has ended; keeping it would leave a reference cycle."""
         self._renewals = renewals
         self._leases = leases
         self._now = now
 
     def set_result(self, result: LeaseKeepAliveResult, /) -> None:
         assert self.call is not None
-        self.is_pending = False
-        self._renewals.answered(self._leases, result.ttls_ms, self.call.sent_at)
+        sent_at, self.call = self.call.sent_at, None
+        self._renewals.note_duration(sent_at, self._now())
+        self._renewals.answered(self._leases, result.ttls_ms, sent_at)
 
     def set_exception(self, exception: BaseException, /) -> None:
-        self.is_pending = False
+        self.call = None
         refusal = exception.message if isinstance(exception, PermissionDenied) else ""
         self._renewals.failed(self._leases, self._now(), refusal)
 

@@ -37,23 +37,11 @@ EventKind = Literal[
     "check_failed",
     "check_passed",
 ]
-LEVELS: Mapping[EventKind, int] = {
-    "connected": logging.INFO,
-    "disconnected": logging.INFO,
-    "unreachable": logging.WARNING,
-    "refused": logging.WARNING,
-    "leaderless": logging.WARNING,
-    "leader_found": logging.WARNING,
-    "config_changed": logging.INFO,
-    "config_refused": logging.WARNING,
-    "config_defaults": logging.WARNING,
-    "session_lost": logging.WARNING,
-    "taken_away": logging.WARNING,
-    "registered_again": logging.INFO,
-    "registration_gone": logging.WARNING,
-    "check_failed": logging.WARNING,
-    "check_passed": logging.INFO,
-}
+_ROUTINE: frozenset[EventKind] = frozenset(
+    {"connected", "disconnected", "config_changed", "registered_again", "check_passed"}
+)
+"""The events that are logged as information; all others are warnings."""
+
 UNREACHABLE_SECONDS = 1.0
 """How long all endpoints must be down before a warning is logged; a restart takes less."""
 LAST_EVENTS_SECONDS = 0.1
@@ -138,7 +126,8 @@ class EventReporter:
 
     def report(self, kind: EventKind, message: str, **facts: Any) -> None:
         """Log an event at its usual level, and pass it on."""
-        self.report_at(LEVELS[kind], kind, message, **facts)
+        level = logging.INFO if kind in _ROUTINE else logging.WARNING
+        self.report_at(level, kind, message, **facts)
 
     def report_at(self, level: int, kind: EventKind, message: str, **facts: Any) -> None:
         """Log an event at the given level, and pass it on."""
@@ -269,7 +258,7 @@ class Outage:
         if self._report_connect:
             after = f" after {seconds:.1f} s" if self._since else ""
             # A log that shows an outage must also show its end.
-            level = LEVELS["unreachable" if self._is_unreachable else "connected"]
+            level = logging.WARNING if self._is_unreachable else logging.INFO
             self._reporter.report_at(
                 level, "connected", f"connected to {url}{after}", endpoint=url, seconds=seconds
             )

@@ -24,11 +24,14 @@ if TYPE_CHECKING:
 
     from .conversation import Conversation
     from .renewal import LeaseRenewals
+    from .standby import Standby
 
 LEASES_PER_RENEWAL: Final = 1000
 """Most leases in one keepalive request; members refuse much larger ones."""
 QUIET_SECONDS_MAX: Final = 5.0
 """How long a member may be silent before it is tested, and then again before it is left."""
+SILENT_CALL_SECONDS: Final = 6.0
+"""How long a new call waits at most for a member that answers no ping."""
 ANSWER_SECONDS: Final = 0.5
 """How long after a heartbeat a member may stay silent before it is pinged."""
 SUSPECT_SECONDS: Final = 0.25
@@ -56,23 +59,13 @@ class Poller(Protocol):
         """Queue its requests in the conversation, and advance `due_at`."""
 
 
-class OtherMembers(Protocol):
-    """The members with which a new client compares its own."""
-
-    def can_compare(self) -> bool:
-        """Whether the client is too new for a standby, and knows another member."""
-
-    def ask_another(self, turn: int) -> None:
-        """Ask the endpoint whose turn it is; an answer leads to `Heartbeat.heard_another`."""
-
-
 class Heartbeat:
     """Decides when a client sends a heartbeat, and when it gives up on a silent member.
 
     Args:
         conversation: Takes the requests.
         renewals: The leases to renew.
-        others: The other members.
+        others: Asks the other members, with which a new client compares its own.
         now: The clock, for the sinks of renewals.
 
     Attributes:
@@ -85,7 +78,7 @@ class Heartbeat:
         self,
         conversation: Conversation,
         renewals: LeaseRenewals,
-        others: OtherMembers,
+        others: Standby,
         now: Callable[[], float],
     ) -> None:
         self.pollers: list[Poller] = []
@@ -141,10 +134,10 @@ class Heartbeat:
         is_watching = self._is_watching()
         if not is_watching:
             self._asked_at = self._leave_at = 0.0
-        elif self._last_renewal is not None and self._last_renewal.is_pending:
+        elif self._last_renewal is not None and self._last_renewal.call is not None:
             # The member's last frame was not the answer, so its silence is suspect at once.
             self._asked_at = self._asked_at or self.heard_at
-        is_quiet = is_watching and not self._asked_at and soon >= self.heard_at + quiet
+        is_quiet = is_watching and not self._asked_at and soon >= self._test_time(quiet)
         if conversation.greeted:  # The renewal goes first, so that the polls share its answer.
             self._renew(at, quiet if pollers or is_quiet else 0.0)
         for poller in pollers:
@@ -170,7 +163,7 @@ class Heartbeat:
         moments = [poller.due_at for poller in self.pollers]
         if self._is_watching():
             quiet = self._quiet_seconds()
-            test_at = self._ping_time(quiet)[0] if self._asked_at else self.heard_at + quiet
+            test_at = self._ping_time(quiet)[0] if self._asked_at else self._test_time(quiet)
             moments.append(min(self._leave_at or test_at, self._comparison_time()))
         return min(moments, default=None)
 
@@ -186,11 +179,22 @@ class Heartbeat:
         ttl = self._renewals.shortest_ttl()
         return QUIET_SECONDS_MAX if ttl is None else min(QUIET_SECONDS_MAX, ttl / 4)
 
+    def _test_time(self, quiet: float) -> float:
+        """Return when to test a silent member; one that is only slow gets ever fewer pings."""
+        sent_at = self._conversation.waiting_since()
+        if sent_at is None or self._others.can_compare() or not self._others.knows_another():
+            return self.heard_at + quiet
+        pause = max(SILENT_CALL_SECONDS - quiet, self.heard_at - sent_at)
+        return min(self.heard_at + quiet, max(sent_at, self.heard_at) + pause)
+
     def _ping_time(self, quiet: float) -> tuple[float, float]:
         """Return when to ping after an unanswered heartbeat, and how long it was suspect by then.
 
         A heartbeat also needs the leader, so only a ping shows whether this member is at fault.
+        A member that is known to be slow would be pinged after each heartbeat, at twice the load.
         """
+        if self._asked_at < self._renewals.slow_until:
+            return self._asked_at + quiet, 0.0
         suspect_at = min(self.heard_at + quiet, self._asked_at + ANSWER_SECONDS)
         suspect_at = max(suspect_at, self._asked_at)
         ping_at = max(suspect_at, self._asked_at + min(ANSWER_SECONDS, quiet / 5))
@@ -236,7 +240,7 @@ class Heartbeat:
             leases = due[start : start + LEASES_PER_RENEWAL]
             sink = RenewalSink(renewals, leases, self._now)
             body = LeaseKeepAlive(leases)
-            limit = (renewals.shortest_ttl() or 0.0) / 2
+            limit = (renewals.shortest_ttl() or 0.0) / (1 if at < renewals.slow_until else 2)
             sink.call = PendingCall(body, body.decode_answer, mode=NO_RETRY, sink=sink, limit=limit)
             self._conversation.submit(sink.call)
             self._last_renewal = sink

@@ -117,6 +117,11 @@ class CredentialProvider:
         return self._credential.current
 
     @property
+    def has_secret(self) -> bool:
+        """Whether the client has a credential."""
+        return self._credential.given is not None
+
+    @property
     def has_file(self) -> bool:
         """Whether the credential comes from a file."""
         given = self._credential.given

@@ -7,7 +7,7 @@ not to the attempt that began it: whoever needs that member next continues on th
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from ..errors import ConnectionLost, CoordinatorError, InvalidRequest, error_from_wire
 from ..protocol.auth import Reauthenticate
@@ -22,28 +22,13 @@ from .tls import handshake_limit
 if TYPE_CHECKING:
     from msgspec import Struct
 
-    from .conversation import Conversation
+    from .connection import ClusterConnection
     from .endpoints import Endpoint, Rotation
-    from .identity import CredentialProvider
     from .tls import TlsContexts
     from .websocket import WebSocket
 
 _PROOF_ID, _HELLO_ID = 2**52, 2**52 + 1
 """No call has these ids, so an answer that arrives after the promotion is ignored."""
-
-
-class Connection(Protocol):
-    """What a line needs of the connection that it works for."""
-
-    conversation: Conversation
-    tls_contexts: TlsContexts
-    credentials: CredentialProvider
-
-    def new_socket(self, endpoint: Endpoint) -> WebSocket:
-        """Return a socket for an attempt."""
-
-    def on_silent(self, members: list[int]) -> None:
-        """Test the current member at once, if the cluster reports it as silent."""
 
 
 class Line:
@@ -56,7 +41,7 @@ class Line:
     """
 
     def __init__(
-        self, connection: Connection, endpoint: Endpoint, tcp_s: float, *, is_urgent: bool
+        self, connection: ClusterConnection, endpoint: Endpoint, tcp_s: float, *, is_urgent: bool
     ) -> None:
         self.socket = connection.new_socket(endpoint)
         self.failure: CoordinatorError = ConnectionLost("the member closed the connection")
@@ -68,7 +53,7 @@ class Line:
         self._limit = handshake_limit(endpoint, is_standby=not is_urgent)
         self._urgent_limit = handshake_limit(endpoint, is_standby=False)
         contexts = connection.tls_contexts if is_urgent else connection.tls_contexts.for_standbys
-        self._dialing = asyncio.create_task(
+        self._dialing: asyncio.Task[None] | None = asyncio.create_task(
             self._dial(contexts, tcp_s), name="coordinator-handshake"
         )
         self._dialing.add_done_callback(note_failure)
@@ -96,19 +81,27 @@ class Line:
                 async with asyncio.timeout(max(tcp_s, ATTEMPT_SECONDS_MAX)):
                     await self.socket.dial(context, name, tcp_s)
                 self._limit.advanced_at = now()
+            if self._connection.needs_check(endpoint):
+                from .cluster_check import check_cluster  # Few clients ever need it.
+
+                conversation = self._connection.conversation
+                # A member that is stopping announces the others without a greeting.
+                cluster = conversation.cluster or conversation.header.cluster
+                async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
+                    await check_cluster(self.socket, cluster)
         except BaseException:
             self._abort()
             raise
 
     async def opened(self) -> None:
         """Wait for the handshake, and raise its error; a cancellation leaves it running."""
-        while not self._dialing.done():
+        while self._dialing is not None and not self._dialing.done():
             began = now()
             await asyncio.wait([self._dialing], timeout=ATTEMPT_SECONDS_MAX)
             advanced_at = max(self._limit.advanced_at, self._urgent_limit.advanced_at)
             if self.is_alive and not self.has_begun and advanced_at < began:
                 raise TimeoutError  # The member answers none of the handshakes in the queue.
-        if self._dialing.cancelled():
+        if self._dialing is None or self._dialing.cancelled():
             raise ConnectionLost("the connection was not established")
         self._dialing.result()
 
@@ -154,7 +147,9 @@ class Line:
 
     def close(self) -> None:
         """Drop the connection."""
-        self._dialing.cancel()
+        if self._dialing is not None:
+            self._dialing.cancel()
+            self._dialing = None  # The traceback of its error refers back to this line.
         self._abort()
 
     def _abort(self) -> None:
@@ -165,7 +160,7 @@ class Line:
 class Lines:
     """The lines of one client that are not its standby: those in use, and the spare ones."""
 
-    def __init__(self, connection: Connection, rotation: Rotation) -> None:
+    def __init__(self, connection: ClusterConnection, rotation: Rotation) -> None:
         self._connection = connection
         self._rotation = rotation
         self._in_use: dict[Line, None] = {}

@@ -1,17 +1,22 @@
-"""The identity of this process, and detection of forks."""
+"""The identity of this process, detection of forks, and the frames of its threads."""
 
 from __future__ import annotations
 
 import contextlib
+import gc
+import operator
 import os
 import platform
 import random
+import sys
 import threading
 import weakref
-from typing import TYPE_CHECKING
+from itertools import chain, compress
+from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from types import FrameType
 
 generator = random.SystemRandom()
 """Draws identifiers and jitter, which differ even between processes that are seeded or forked."""
@@ -86,3 +91,19 @@ _fork_lock = threading.RLock()
 PROCESS = Process()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=PROCESS.forked)
+
+
+def innermost_frames() -> dict[int, FrameType]:
+    """Return each thread's frame, without a garbage collection meanwhile.
+
+    A collection inside this call deadlocks early releases of Python 3.11 (CPython's gh-106883).
+    The pause takes place within one built-in call, so no other thread can see or interleave it.
+    """
+    if sys.version_info >= (3, 12):
+        return sys._current_frames()
+    results: list[Any] = []
+    calls: list[Callable[[], object]] = [gc.isenabled, gc.disable, sys._current_frames]
+    resumption = compress([gc.enable], results)  # Lazily: only if the first result is true.
+    results.extend(map(operator.call, chain(calls, resumption)))
+    # The result lists this frame, so a local variable would keep all frames alive in a cycle.
+    return cast("dict[int, FrameType]", results.pop(2))

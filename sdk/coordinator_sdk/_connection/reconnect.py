@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeGuard
+from typing import TYPE_CHECKING, Any, Final, TypeGuard
 
 from ..errors import (
     ClientError,
@@ -29,16 +29,11 @@ from .process import generator
 from .tls import explain_tls_error, handshake_limit
 
 if TYPE_CHECKING:
-    from ..protocol.cluster import HelloResult
     from .authentication import Authentication
-    from .conversation import Conversation
-    from .endpoints import Endpoint, RetryPolicy, Rotation
+    from .connection import ClusterConnection
+    from .endpoints import Endpoint, Rotation
     from .events import Outage
-    from .identity import CredentialProvider, Proof
-    from .lines import Lines
-    from .renewal import LeaseRenewals
-    from .standby import Standby
-    from .tls import TlsContexts
+    from .identity import Proof
     from .websocket import WebSocket
 
 PATIENCE_SECONDS_MIN: Final = 0.5
@@ -48,24 +43,6 @@ REPLACED_SECONDS: Final = 30.0
 
 _INSTANT_SECONDS: Final = 0.01
 _FAILURES: Final = (OSError, TimeoutError, ValueError, CoordinatorError)
-
-
-class Connection(Protocol):
-    """What `Connector` needs of the connection that it works for."""
-
-    conversation: Conversation
-    renewals: LeaseRenewals
-    policy: RetryPolicy
-    tls_contexts: TlsContexts
-    credentials: CredentialProvider
-    lines: Lines
-    standby: Standby
-
-    def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
-        """Start using the socket of a successful attempt."""
-
-    async def on_refused(self, error: CoordinatorError) -> None:
-        """Handle the cluster's refusal of this client; the attempts resume when this returns."""
 
 
 class Connector:
@@ -78,7 +55,7 @@ class Connector:
 
     def __init__(
         self,
-        connection: Connection,
+        connection: ClusterConnection,
         rotation: Rotation,
         authentication: Authentication,
         outage: Outage,

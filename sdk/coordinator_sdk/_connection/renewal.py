@@ -26,6 +26,8 @@ ATTEMPTS_BEFORE_EXPIRY = 8
 PAUSE_SECONDS_MIN = 0.05
 FAILOVER_SHARE = 0.4
 """The part of a TTL that is reserved for finding another member through a load balancer."""
+SLOW_SECONDS, SPARING_SECONDS = 1.5, 10.0
+"""After a renewal has taken longer than the first, the member is spared for the second."""
 
 
 def margin(ttl: float) -> float:
@@ -120,8 +122,8 @@ class LeaseRenewals:
     """The leases of one client.
 
     Attributes:
-        is_failing: Whether the last renewal on this connection failed.
-        renewed_at: When the last acknowledged renewal was sent.
+        is_failing: Whether the last renewal on this connection failed, at a member that was quick.
+        slow_until: Until when the member counts as slow, and gets no work that can wait.
         migrating_ttls: The TTLs, by id, of lost sessions whose instances are still moving to a new
             session, or whose holders are stopping. Each stays until its close is confirmed. They
             cap the pause between connection attempts, and a closing client closes them too.
@@ -131,7 +133,7 @@ class LeaseRenewals:
 
     def __init__(self) -> None:
         self.is_failing: bool = False
-        self.renewed_at: float = 0.0
+        self.slow_until: float = 0.0
         self.migrating_ttls: dict[int, float] = {}
         self.holders_stop_by: float = 0.0
         self.by_lease: dict[int, Renewal] = {}
@@ -181,12 +183,12 @@ class LeaseRenewals:
                 batch.append(renewal.lease)
         return batch
 
-    def renew_early(self, now: float, interval: float) -> None:
-        """Make the leases due whose last renewal was sent at least ``interval`` seconds ago."""
-        for renewal in self.by_lease.values():
-            sent_at = renewal.next_at - renewal.ttl / 3
-            if now - sent_at >= interval:
-                renewal.next_at = min(renewal.next_at, now)
+    def note_duration(self, sent_at: float, now: float) -> None:
+        """Record how long the cluster took to acknowledge a renewal, or to open a session."""
+        if now - sent_at > SLOW_SECONDS:
+            self.slow_until = now + SPARING_SECONDS
+        elif now - sent_at < SLOW_SECONDS / 3:
+            self.slow_until = 0.0
 
     def answered(self, leases: Sequence[int], ttls_ms: Sequence[int], sent_at: float) -> None:
         """Handle the answer to a renewal.
@@ -197,7 +199,6 @@ class LeaseRenewals:
             sent_at: When the batch was sent.
         """
         self.is_failing = False
-        self.renewed_at = max(self.renewed_at, sent_at)
         for lease, ttl_ms in zip(leases, ttls_ms, strict=False):
             renewal = self.by_lease.get(lease)
             if renewal is None:
@@ -215,11 +216,13 @@ class LeaseRenewals:
         """Schedule an early retry of a batch that was refused or lost.
 
         ``refusal`` names a missing permission, if that was the cause; no other member would help.
+        Nor would one if the cluster is known to be slow, and a move would add to its load.
         """
-        self.is_failing = not refusal
+        self.is_failing = False
         for lease in leases:
             renewal = self.by_lease.get(lease)
             if renewal is not None:
+                self.is_failing = not refusal and now >= self.slow_until
                 renewal.refusal = refusal
                 renewal.next_at = now + min(renewal.ttl / 10, RETRY_SECONDS_MAX)
 
@@ -233,6 +236,7 @@ class LeaseRenewals:
         """Mark all leases as connected, and due for renewal at once."""
         self._connected = True
         self.is_failing = False
+        self.slow_until = 0.0
         for renewal in list(self.by_lease.values()):
             renewal.next_at = now
             renewal._set_state(CONNECTED)

@@ -138,12 +138,14 @@ class TlsContexts:
         return tuple(stamps)
 
     def _make_context(self) -> ssl.SSLContext:
-        from ..trust import dialling_context  # Only TLS needs this module.
+        from ..trust import PEM_RULE, dialling_context  # Only TLS needs this module.
 
         tls = self._tls
         try:
             return tls.context()
         except (ssl.SSLError, OSError) as error:
+            if error.strerror == PEM_RULE:
+                raise InvalidRequest(f"tls: {error.filename!r}: {PEM_RULE}", field="tls") from None
             reason = str(getattr(error, "reason", None) or "")
         with contextlib.suppress(ssl.SSLError, OSError):
             if tls.cert is not None:

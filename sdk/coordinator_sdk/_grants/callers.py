@@ -6,11 +6,11 @@ as a generator does, and the thread then serves somebody else. The flow is there
 
 * in AnyIO's pool, the task that awaits the call. FastAPI runs the dependencies and the endpoint of
   one request as separate calls, one after another, and these may nest.
-* in a pool of the standard library, the submitted call.
-* otherwise, the thread, or the greenlet under gevent and eventlet.
+* in a pool of the standard library or of Trio, the submitted call.
+* otherwise, the thread or greenlet, as for `threading.RLock`.
 
-Within one call or thread, `CallStack` separates the calls of any other pool. It is also the
-fallback if a known pool changes its internals.
+asgiref runs calls in a thread that waits in ``async_to_sync``. These belong to that thread's flow,
+so that a Django view nests in its middleware, but they are kept apart from each other.
 
 Context variables cannot tell these apart: the standard pools run all calls in one context, and
 AnyIO discards what a call sets. No pool has an API for its current call either, so it is read from
@@ -28,23 +28,27 @@ import sys
 import threading
 import weakref
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .. import _green
-from .call_stacks import CallStack
 
 if TYPE_CHECKING:
     from types import FrameType
 
 _AWAIT_SECONDS_MAX = 1.0
 """How long to wait for a blocked event loop to start awaiting the call that it has submitted."""
+_ASGIREF = "asgiref.current_thread_executor"
+EXECUTOR_CALL = ("concurrent.futures.thread", "_WorkItem.run")
 _WORKERS = {
-    "_WorkItem.run": ("concurrent.futures.thread", "self"),
-    "WorkerThread._run_job": ("anyio._backends._asyncio", "future"),
-    "WorkerThread.run": ("anyio._backends._asyncio", "future"),  # Before AnyIO 4.17.
-    "worker": ("multiprocessing.pool", "task"),
+    EXECUTOR_CALL: "self",
+    ("multiprocessing.pool", "worker"): "task",
+    ("anyio._backends._asyncio", "WorkerThread._run_job"): "future",
+    ("anyio._backends._asyncio", "WorkerThread.run"): "future",  # Before AnyIO 4.17.
+    ("trio._core._thread_cache", "WorkerThread._handle_job"): "fn",
+    (_ASGIREF, "_WorkItem.run"): "self",
 }
-"""For each pool's worker function: its module, and the variable with the current call."""
+"""For the module and name of each pool's worker function, the variable with the current call."""
 
 _THREAD_NAME = re.compile(r"[\w .:-]{0,48}", re.ASCII)
 """The start of a thread's name that is valid in the name of an owner."""
@@ -72,7 +76,7 @@ class ThreadCaller:
         flow: Identifies the flow.
         call: The future of the AnyIO call that it runs in, if any.
         task: The task that it runs in, if its thread has an event loop.
-        stack: Where it has called the client.
+        nested: The calls of asgiref that it runs in, the outermost first.
         thread: The ID of its thread.
         name: The name of its thread.
     """
@@ -80,7 +84,7 @@ class ThreadCaller:
     flow: object
     call: weakref.ref[asyncio.Future[Any]] | None = field(default=None, compare=False)
     task: weakref.ref[asyncio.Task[Any]] | None = field(default=None, compare=False)
-    stack: CallStack = field(default=CallStack((), may_be_pooled=False), compare=False)
+    nested: tuple[object, ...] = field(default=(), compare=False)
     # The function is looked up late, because gevent and eventlet replace it.
     thread: int = field(default_factory=lambda: threading.get_ident(), compare=False)
     name: str = field(default_factory=_thread_name, compare=False)
@@ -92,23 +96,37 @@ class _Flow:
 
 def current_caller() -> ThreadCaller:
     """Identify the code that is calling the synchronous client; runs in the calling thread."""
-    call = _pool_call()
+    call, nested = _pool_calls()
     if isinstance(call, asyncio.Future):
-        return replace(_anyio_caller(call), stack=CallStack.current())
+        return replace(_anyio_caller(call), nested=nested)
+    task = current_task_ref()
     if call is None:
-        # A `threading.local` that was created before the patching is shared by all greenlets.
-        green = _green.library()
-        owner = _thread if green is None else green.getcurrent()
         # Unlike a thread's id, this object is not reused once the thread has ended.
-        flow: object = weakref.ref(vars(owner).setdefault("_coordinator_flow", _Flow()))
-    else:
-        flow = call[:2] if isinstance(call, tuple) else weakref.ref(call)
+        call = vars(_thread_or_greenlet(task)).setdefault("_coordinator_flow", _Flow())
+    flow = call[:2] if isinstance(call, tuple) else weakref.ref(call)
     hash(flow)  # A weak reference can be hashed only while its referent lives, and then keeps that.
-    task = None
-    with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
+    return ThreadCaller(flow, task=task, nested=nested)
+
+
+def _thread_or_greenlet(task: object) -> object:
+    """Return an object that belongs to the calling thread or greenlet alone."""
+    if (green := _green.library()) is not None:
+        # A `threading.local` that was created before the patching is shared by all greenlets.
+        return green.getcurrent()
+    greenlet = sys.modules.get("greenlet")
+    # A task's greenlets, such as those of SQLAlchemy, are a part of that task.
+    if task is None and greenlet is not None and greenlet.getcurrent().parent is not None:
+        return greenlet.getcurrent()
+    return _thread
+
+
+def current_task_ref() -> weakref.ref[asyncio.Task[Any]] | None:
+    """Return a weak reference to the current task; None outside a task."""
+    try:
         task = asyncio.current_task()
-    reference = None if task is None else weakref.ref(task)
-    return ThreadCaller(flow, task=reference, stack=CallStack.current())
+    except RuntimeError:  # No event loop runs in this thread.
+        return None
+    return None if task is None else weakref.ref(task)
 
 
 def name_of(caller: object) -> str:
@@ -122,7 +140,7 @@ def name_of(caller: object) -> str:
 def waits_for(holder: object, caller: object) -> bool:
     """Return whether a holder cannot continue while an equal caller waits.
 
-    It can if it may be another call of a pool, or if it is a call that its task has abandoned, as
+    It can if it is another call of asgiref, or if it is a call that its task has abandoned, as
     that runs on in its own thread.
     """
     if not isinstance(holder, ThreadCaller) or not isinstance(caller, ThreadCaller):
@@ -130,9 +148,9 @@ def waits_for(holder: object, caller: object) -> bool:
     if holder.call is caller.call:
         # A task that waits blocks all other tasks of its event loop.
         are_tasks = holder.task is not None and caller.task is not None
-        return are_tasks or caller.stack.continues(holder.stack)
+        return are_tasks or _is_nested(holder, caller)
     calls = [each.call() for each in (holder, caller) if each.call is not None]
-    return not any(call is not None and _is_abandoned(call) for call in calls)
+    return not any(call is not None and is_abandoned(call) for call in calls)
 
 
 def encloses(holder: object, caller: object) -> bool:
@@ -153,19 +171,33 @@ def has_ended(caller: object) -> bool:
     return isinstance(caller, asyncio.Task) and caller.done()
 
 
-def _pool_call() -> object:
-    """Return the call that this thread is running for a pool; None if it is not a pool's."""
+def lifetime_of(caller: ThreadCaller) -> weakref.ref[object] | None:
+    """Return a reference that dies with a waiting caller's thread; None for a call in a pool."""
+    flow = caller.flow
+    return flow if isinstance(flow, weakref.ref) and isinstance(flow(), _Flow) else None
+
+
+def _is_nested(one: ThreadCaller, other: ThreadCaller) -> bool:
+    """Return whether neither caller is in a call of asgiref that is beside one of the other's."""
+    return all(mine is theirs for mine, theirs in zip(one.nested, other.nested, strict=False))
+
+
+def _pool_calls() -> tuple[object, tuple[object, ...]]:
+    """Return the call that this thread runs for a pool, if any, and asgiref's calls within it."""
+    nested: tuple[object, ...] = ()
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
-        worker = _WORKERS.get(frame.f_code.co_qualname)
-        if worker is not None and frame.f_globals.get("__name__") == worker[0]:
+        module = frame.f_globals.get("__name__", "")
+        if (variable := _WORKERS.get((module, frame.f_code.co_qualname))) is not None:
             variables = frame.f_locals
-            call = variables.get(worker[1])
+            call = variables.get(variable)
             if type(variables) is dict:  # Before Python 3.13, a copy that the frame would keep.
                 variables.clear()
-            return call
+            if module != _ASGIREF:
+                return call, nested
+            nested = (weakref.ref(call), *nested)
         frame = frame.f_back
-    return None
+    return None, nested
 
 
 def _anyio_caller(future: asyncio.Future[Any]) -> ThreadCaller:
@@ -181,7 +213,7 @@ def _anyio_caller(future: asyncio.Future[Any]) -> ThreadCaller:
 
 def _submitting_task(future: asyncio.Future[Any]) -> asyncio.Task[Any] | None:
     """Return the task that has submitted an AnyIO call, unless it has abandoned the call."""
-    task = _awaiting_task(future)
+    task = awaiting_task(future)
     if task is not None or future.done():
         return task
     # The worker can start before the task has reached its `await`.
@@ -189,20 +221,23 @@ def _submitting_task(future: asyncio.Future[Any]) -> asyncio.Task[Any] | None:
     with contextlib.suppress(RuntimeError):  # The loop has been closed.
         future.get_loop().call_soon_threadsafe(has_turned.set)
         has_turned.wait(_AWAIT_SECONDS_MAX)
-    return _awaiting_task(future)
+    return awaiting_task(future)
 
 
-def _is_abandoned(future: asyncio.Future[Any]) -> bool:
+def is_abandoned(future: asyncio.Future[Any]) -> bool:
     """Return whether the task that has submitted an AnyIO call has stopped waiting for it."""
-    return future.cancelled() or (_awaiting_task(future) is None and not future.done())
+    return future.cancelled() or (awaiting_task(future) is None and not future.done())
 
 
-def _awaiting_task(future: object) -> asyncio.Task[Any] | None:
-    """Return the task that awaits a future of another thread's event loop."""
+def awaiting_task(future: object) -> asyncio.Task[Any] | None:
+    """Return the task that awaits a future, directly or through a function of asyncio."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
         if isinstance(task := getattr(callback, "__self__", None), asyncio.Task):
             return task
         # Since 4.17, AnyIO calls `asyncio.wait`, in which the task awaits a second future.
         if inspect.isfunction(callback) and callback.__module__ == "asyncio.tasks":
-            return _awaiting_task(inspect.getclosurevars(callback).nonlocals.get("waiter"))
+            variables = inspect.getclosurevars(callback).nonlocals
+            return awaiting_task(variables.get("waiter") or variables.get("outer"))  # Or `gather`.
+        if isinstance(callback, partial) and callback.func.__module__ == "asyncio.tasks":
+            return awaiting_task(next(iter(callback.args), None))  # `wait_for` before Python 3.12.
     return None

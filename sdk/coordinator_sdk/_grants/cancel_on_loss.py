@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import sys
 import traceback
 from typing import TYPE_CHECKING, Any
 
 from .._base.cancellations import count_cancellations
 from .._connection.calls import contained
+from .._connection.process import innermost_frames
 from .generators import waiting_frames
 
 if TYPE_CHECKING:
@@ -111,10 +111,9 @@ class ThreadBody:
             self._timer = loop.call_later(CLEANUP_SECONDS, self._report_thread, message)
 
     def _report_thread(self, message: str) -> None:
-        frame = sys._current_frames().get(self._thread)  # Greenlets are not listed.
+        frame = innermost_frames().get(self._thread)  # Greenlets are not listed.
         may_be_in_call = frame is None or frame.f_globals.get("__name__") == _WAITING_MODULE
-        is_outage = not self._link.connected or self._link.leaderless is not None
-        if may_be_in_call and is_outage:  # The thread has had no chance to check.
+        if may_be_in_call and self._link.stands_still:  # The thread has had no chance to check.
             self._timer = None
             self.cancel(message)
             return

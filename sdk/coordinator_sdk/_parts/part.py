@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,15 @@ if TYPE_CHECKING:
 
     from .._connection.connection import ClusterConnection
     from ..client import Client
+    from ..errors import CoordinatorError
     from ..sessions import Sessions
+
+REMIND_SECONDS = 5.0
+"""How long handlers and schedules may wait for ``connect()`` before a warning says so."""
+UNSTARTED = (
+    "a client has handlers or schedules, but they have not been started: call connect() or use the "
+    "client in a `with` block; in a server that forks, do so in each worker"
+)
 
 
 class ClientPart(ExplainsAttributes):
@@ -28,9 +37,14 @@ class ClientPart(ExplainsAttributes):
         self._link = link
         self._sessions = sessions
         self._namespace = namespace
+        self._answers: list[asyncio.Future[CoordinatorError | None]] = []
+        """The cluster's first answer to each worker, unless its decorator has reported that."""
 
     def _start_workers(self) -> None:
         """Start the part's background work, if any; called when the client has connected."""
+
+    def _remind_later(self) -> None:
+        """Warn if the part's background work, if any, is not started soon."""
 
     async def _stop_workers(self, within: float) -> None:
         """End the part's background work, if any; called before the client's sessions end."""
@@ -54,6 +68,29 @@ class WorkerPart(ClientPart):
         self._starters.append(start)
         if self._served is self._link:
             self._start_task(start)
+        elif self._link.is_begun and len(self._starters) == 1:
+            self._remind_later()
+
+    def _remind_later(self) -> None:
+        def remind() -> None:
+            if self._served is None and not self._link.closed:
+                logging.getLogger("coordinator_sdk").warning(UNSTARTED)
+
+        if self._starters and not self._link.own_loop.is_closed():
+            self._link.own_loop.call_later(REMIND_SECONDS, remind)
+
+    def _expect_answer(self) -> Callable[[CoordinatorError | None], None]:
+        """Return what a new worker calls once it is accepted, or with its final refusal."""
+        answer: asyncio.Future[CoordinatorError | None] = self._link.loop.create_future()
+        self._answers.append(answer)
+
+        def answered(refusal: CoordinatorError | None) -> None:
+            if not answer.done():
+                answer.set_result(refusal)
+                if refusal is not None and answer in self._answers:
+                    self._link.workers.cancel_block(refusal)
+
+        return answered
 
     def _start_task(self, start: Callable[[], asyncio.Task[None]]) -> None:
         workers = self._link.workers
@@ -67,7 +104,7 @@ class WorkerPart(ClientPart):
         """Start all tasks; called when the client has connected."""
         if self._served is not self._link:
             self._served = self._link
-            self._worker_tasks = []
+            self._worker_tasks, self._answers = [], []
             for start in self._starters:
                 self._start_task(start)
 

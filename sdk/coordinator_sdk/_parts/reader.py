@@ -33,8 +33,6 @@ class Reader(WarnsIfUnused, Generic[T]):
         self._link = link
         self._stream = stream
         self._opened = False
-        self._has_raised = False
-        """Whether the iteration has raised the error that ended the stream."""
 
     @property
     def resumes(self) -> int:
@@ -44,7 +42,7 @@ class Reader(WarnsIfUnused, Generic[T]):
     @property
     def stands_still(self) -> bool:
         """Whether the stream is stalled: there is no connection, or the member has no leader."""
-        return stands_still(self._link)
+        return self._link.stands_still
 
     @property
     def closed(self) -> bool:
@@ -92,7 +90,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         """Let the next read open the stream again, if this error has only delayed its start."""
         is_temporary = isinstance(error, CoordinatorError) and error.retryable
         if is_temporary and not (self._stream.ready or self._stream.closed):
-            self._opened = self._has_raised = False
+            self._opened = False
 
     def _new_waiter(self) -> asyncio.Future[None]:
         """Return a future for the stream's next update; the caller must then reset ``wake``."""
@@ -112,7 +110,6 @@ class Reader(WarnsIfUnused, Generic[T]):
             self._begin()
         while not stream.items:
             if stream.error is not None:
-                self._has_raised = True
                 self._allow_retry(stream.error)
                 raise stream.error
             if stream.closed:
@@ -174,11 +171,6 @@ class Receives(Generic[T]):
             return None
         except StopAsyncIteration:
             raise ClientClosed("the stream has been closed") from None
-
-
-def stands_still(link: ClusterConnection) -> bool:
-    """Return whether a connection's streams are stalled."""
-    return not link.connected or link.leaderless is not None
 
 
 def _wake(waiter: asyncio.Future[None]) -> None:

@@ -12,8 +12,8 @@ GRACE_SECONDS = 10.0
 
 The cluster enforces the timeout, so this matters only when its answer is late. A free lock must not
 be reported as unavailable because of a slow disk or an election. The value also leaves time to give
-up on a silent member (``STUCK_SECONDS``) and to ask another. No safety property depends on it: the
-client counts the TTL of a session separately.
+up on a silent member (``SILENT_CALL_SECONDS``) and to ask another. No safety property depends on
+it: the client counts the TTL of a session separately.
 """
 
 

@@ -10,11 +10,12 @@ or a finished thread. An item that the program no longer references is returned 
 from __future__ import annotations
 
 import asyncio
-import sys
 import threading
 import weakref
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from .._connection.process import innermost_frames
 
 if TYPE_CHECKING:
     from .slot import Slot
@@ -120,7 +121,7 @@ def has_returned(taker: Taker, item: object) -> bool:
 
 def _is_idle(thread: threading.Thread) -> bool:
     """Return whether a thread runs none of the program's code."""
-    frame = sys._current_frames().get(thread.ident or 0)
+    frame = innermost_frames().get(thread.ident or 0)
     while frame is not None:
         if frame.f_globals.get("__name__", "").partition(".")[0] not in _POOL_PACKAGES:
             return False

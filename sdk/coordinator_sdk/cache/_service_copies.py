@@ -19,7 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from .._by_name.loans import SERVICES_MAX, Loan, LookupTimedOut
-from .._connection.calls import log_crash
+from .._connection.calls import log_crash, note_failure
 from .._connection.clock import now
 from ..errors import ClientClosed, CoordinatorError, PermissionDenied
 from ..protocol.services import ServiceDiscover, ServiceHistory
@@ -111,7 +111,7 @@ class _SharedCopy:
     async def _catch_up(self, within: float) -> None:
         """Let a new borrower see what was registered before it asked, as a new copy would."""
         link = self.cache._link
-        if not link.connected or link.leaderless is not None:
+        if link.stands_still:
             return
         scope = self.cache._scope
         read = ServiceDiscover(scope.namespace, scope.services[0])
@@ -197,7 +197,7 @@ class ServiceCopies:
         opening = asyncio.create_task(
             self._open(client, key, cache, connects), name="coordinator-lookup"
         )
-        opening.add_done_callback(_retrieve_error)
+        opening.add_done_callback(note_failure)  # Its borrowers may have stopped waiting.
         copy = _SharedCopy(cache, opening, weakref.WeakSet())
         cache._copy.on_instances = partial(_update_pickers, copy.loans, cache._copy)
         return copy
@@ -207,7 +207,7 @@ class ServiceCopies:
             if (former := self._former.get(key)) is not None:
                 cache._start_from(former)
             elif connects:
-                await client._reach()
+                await client._link.reach()
             await cache.open()
         except BaseException:
             if key in self._copies and self._copies[key].cache is cache:
@@ -251,9 +251,3 @@ def _folder_of(selection: Selection) -> str | None:
     with contextlib.suppress(TypeError):  # The cache explains what is wrong with the value.
         return os.fspath(selection.disk)
     return repr(selection.disk)
-
-
-def _retrieve_error(opening: asyncio.Task[None]) -> None:
-    """Keep asyncio from logging a failed lookup for which nobody waits any longer."""
-    if not opening.cancelled():
-        opening.exception()

@@ -423,6 +423,8 @@ class Cluster(ClientPart):
             Exhausted: The member is already making another backup.
             OSError: The file cannot be written.
         """
+        if self._link.needs_check(self._link.endpoint):
+            await self._link.call(Ping())  # The endpoint of a working connection has been checked.
         return await Download(self._link, on_progress).save(target)
 
     async def ping(self) -> float:

@@ -28,7 +28,7 @@ from ..errors import (
     error_from_wire,
 )
 from ..reaching import connect
-from ._backup_target import BackupSink, GivenUp, opened
+from ._backup_target import CANCELED, BackupSink, opened
 
 if TYPE_CHECKING:
     import socket
@@ -79,7 +79,7 @@ class Download:
     def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
         self._endpoint = endpoint = link.endpoint
         self._others = [other for other in link.given_endpoints if other != endpoint]
-        self._is_serving = link.connected and link.leaderless is None
+        self._is_serving = not link.stands_still
         self._tls = {
             each: (link.tls_contexts.context(each), link.tls_contexts.name(each))
             for each in (endpoint, *self._others)
@@ -123,11 +123,8 @@ class Download:
         """
         if not isinstance(target, str | os.PathLike):
             return self._transfer(target)
-        try:
-            with opened(target, self._is_stopped.is_set) as sink:
-                return self._transfer(sink)
-        except GivenUp:
-            raise ConnectFailed("the backup was canceled") from None
+        with opened(target, self._is_stopped.is_set) as sink:
+            return self._transfer(sink)
 
     def _transfer(self, file: BackupSink) -> SnapshotInfo:
         try:
@@ -185,7 +182,7 @@ class Download:
                 return await connect(endpoint.host, endpoint.port)
 
         if self._is_stopped.is_set():
-            raise ConnectFailed("the backup was canceled")
+            raise ConnectFailed(CANCELED)
         self._connection.close()
         self._endpoint = endpoint
         self._connection = HTTPConnection(endpoint.host, endpoint.port)
@@ -230,7 +227,7 @@ class Download:
             if not chunk:
                 break
             if self._is_stopped.is_set():
-                raise ConnectFailed("the backup was canceled")
+                raise ConnectFailed(CANCELED)
             file.write(chunk)
             received += len(chunk)
             tail += chunk

@@ -12,9 +12,12 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Final, Protocol
 
+from ..errors import ConnectFailed
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+CANCELED: Final = "the backup was canceled"
 PIECE_BYTES: Final = 4096
 """A pipe that is writable accepts this many bytes without blocking."""
 POLL_SECONDS: Final = 0.1
@@ -31,10 +34,6 @@ class BackupSink(Protocol):
         """Write all of the data."""
 
 
-class GivenUp(Exception):
-    """The backup was stopped while it waited for a reader."""
-
-
 @contextlib.contextmanager
 def opened(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> Iterator[BackupSink]:
     """Open the target of a backup; a file is complete and durable once the body succeeds.
@@ -47,7 +46,7 @@ def opened(target: str | os.PathLike[str], is_stopped: Callable[[], bool]) -> It
 
     Raises:
         OSError: It can't be written.
-        GivenUp: It has been stopped.
+        ConnectFailed: It has been stopped.
     """
     if sys.platform == "win32":  # It can poll only sockets, so a write to a pipe may block.
         if os.path.abspath(target).startswith(_WINDOWS_DEVICES):
@@ -87,7 +86,7 @@ class _SharedDescriptor:
         while view:
             while not select.select([], [self._descriptor], [], POLL_SECONDS)[1]:
                 if self._is_stopped():
-                    raise GivenUp
+                    raise ConnectFailed(CANCELED)
             view = view[os.write(self._descriptor, view[:PIECE_BYTES]) :]
 
 
@@ -109,7 +108,7 @@ def _open_stream(target: str | os.PathLike[str], is_stopped: Callable[[], bool])
             if error.errno != errno.ENXIO or not stat.S_ISFIFO(mode):
                 raise
             if is_stopped():
-                raise GivenUp from None
+                raise ConnectFailed(CANCELED) from None
             select.select([], [], [], POLL_SECONDS)
         else:
             os.set_blocking(opened_descriptor, True)
@@ -143,5 +142,8 @@ def _sync_folder(path: str) -> None:
     descriptor = os.open(os.path.dirname(path), os.O_RDONLY)
     try:
         os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # Some SMB mounts cannot sync it.
+            raise
     finally:
         os.close(descriptor)

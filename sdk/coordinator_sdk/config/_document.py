@@ -27,7 +27,6 @@ from ..protocol.namespaces import CONFIG_ROOT, folder_name
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-ROOT: Final = CONFIG_ROOT
 _CHANGE_SUFFIX: Final = "#change"
 _KEPT_SUFFIX: Final = "#kept"
 _END_SUFFIX: Final = "$"
@@ -136,28 +135,22 @@ class DocumentKeys(NamedTuple):
         return version
 
     def keep(self, revision: int, document: dict[str, Any], cluster: int) -> KeyValue:
-        """Build the record of the last valid version, for the copy on disk."""
+        """Build the record of the last valid version, for the copy on disk.
+
+        Its unused ``lease`` field holds the id of the last cluster that had the document; that is 0
+        if a release before 0.13.0 wrote the record.
+        """
         value = msgspec.json.encode(document)
-        return with_origin(KeyValue(self.kept, revision, revision, value=value), cluster)
+        return KeyValue(self.kept, revision, revision, value=value, lease=cluster)
 
     def read_kept(self, record: KeyValue) -> ConfigVersion:
         """Decode a record built by `keep`."""
         return ConfigVersion(self.name, record.mod_revision, msgspec.json.decode(record.value))
 
 
-def with_origin(kept: KeyValue, cluster: int) -> KeyValue:
-    """Add the id of the last cluster that had the document, in the record's unused lease field."""
-    return msgspec.structs.replace(kept, lease=cluster)
-
-
-def origin_of(kept: KeyValue) -> int:
-    """Return the id that `with_origin` has added; 0 if a release before 0.13.0 wrote the record."""
-    return kept.lease
-
-
 def folder_of(namespace: str) -> str:
     """Return the key prefix of a namespace's documents, which ends with its second slash."""
-    return ROOT + folder_name(namespace)
+    return CONFIG_ROOT + folder_name(namespace)
 
 
 def keys_of(namespace: str, name: Any) -> DocumentKeys:

@@ -10,13 +10,18 @@ from .._connection.calls import contained
 from .._parts.timeouts import NO_TIMEOUT
 from .._workers.slot import time_limit_error
 from ..errors import ClientClosed, NotFound, NotHeld
-from ..protocol.consumers import GivenBack, MessageSettle
+from ..protocol.consumers import DEFAULT_ACK_WITHIN_MS, GivenBack, MessageSettle
 
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Iterable, Sequence
 
-    from ..protocol.consumers import ConsumerGroupResult, MessageComplete, MessagesSettled
+    from ..protocol.consumers import (
+        ConsumerGroupResult,
+        MessageComplete,
+        MessagesSettled,
+        MessagesTaken,
+    )
     from ..sessions import Session
     from ._consumer import Consumer
     from ._message_state import MessageState
@@ -37,6 +42,7 @@ class ReceivedBatch:
         ack_within: The group's setting, as last reported for this batch.
         taken_at: When the batch was requested.
         start_by: When the messages that have not started go back to the group.
+        can_isolate: Whether the cluster tries messages alone that have failed together.
         unawaited: The messages that the next request acknowledges with no caller waiting.
     """
 
@@ -49,9 +55,8 @@ class ReceivedBatch:
         self.ack_within = consumer._ack_within
         self.taken_at = self.loop.time()
         self.start_by = math.inf
-        is_kept_alive = consumer._time_limit is not None and not consumer._settings.ack_within_ms
-        self._renewed_at = self.taken_at if is_kept_alive else math.inf
-        self.is_lost = False
+        self._renewed_at = math.inf
+        self.can_isolate = self.is_lost = False
         self.reason_lost = ""
         self.unawaited: list[MessageState] = []
         self._next_request: MessageSettle | None = None
@@ -62,6 +67,13 @@ class ReceivedBatch:
 
     # ------------------------------------------------------------- deadlines
 
+    def keep_alive_unless_timed(self, taken: MessagesTaken) -> None:
+        """Extend the messages that are in use, unless an explicit ``ack_within`` applies."""
+        is_timed = taken.is_timed or taken.ack_within_ms != DEFAULT_ACK_WITHIN_MS
+        consumer = self.consumer
+        if not (consumer._settings.ack_within_ms or (is_timed and consumer._time_limit is None)):
+            self._renewed_at = self.taken_at
+
     def start(self, message: MessageState, moment: float) -> None:
         """Set the deadlines of a message that a reader gets, and report its start if necessary."""
         if message.is_begun:
@@ -70,11 +82,10 @@ class ReceivedBatch:
             message.is_begun = True
             message.expires_at = moment + self.ack_within
             self._request().begun.append(message.number)
-        if message.expires_at < self._timer_at:
-            self.check_at(message.expires_at)
         if self.consumer._time_limit is not None:
             message.limit_at = moment + self.consumer._time_limit
-            self.check_at(min(message.limit_at, self._renewed_at + self.ack_within / 3))
+        renewal_at = self._renewed_at + self.ack_within / 3
+        self.check_at(min(message.expires_at, message.limit_at, renewal_at))
 
     def extend(self, message: MessageState) -> asyncio.Future[Sequence[int]]:
         """Restart the ``ack_within`` of one message."""
@@ -109,7 +120,7 @@ class ReceivedBatch:
             else:
                 earliest = min(earliest, message.limit_at, message.expires_at)
         if self.messages and moment >= self._renewed_at + self.ack_within / 3:
-            running = [message for message in self.messages.values() if message.is_begun]
+            running = [message for message in self.messages.values() if message.is_in_use]
             self._extended += [message.number for message in running]
             self._renewed_at = moment
             self.report().add_done_callback(partial(self._on_renewed, running, moment))
@@ -153,7 +164,12 @@ class ReceivedBatch:
         return self._next_request
 
     def report(
-        self, *, done: Sequence[int] = (), back: Sequence[GivenBack] = (), at_once: bool = False
+        self,
+        *,
+        done: Sequence[int] = (),
+        back: Sequence[GivenBack] = (),
+        at_once: bool = False,
+        together: bool = False,
     ) -> asyncio.Future[Sequence[int]]:
         """Add outcomes to this turn's request.
 
@@ -168,6 +184,8 @@ class ReceivedBatch:
             body.back.append(each)
             if at_once:
                 body.at_once.append(each.number)
+            if together:
+                body.together.append(each.number)
             self._forget(each.number)
             if each.is_unused:
                 self.consumer._returning = self._answer

@@ -91,11 +91,32 @@ class MessageState:
         """Whether it is neither settled nor lost."""
         return not (self.is_settled or self.is_lost)
 
+    @property
+    def is_in_use(self) -> bool:
+        """Whether the program has started it, and has not passed it over.
+
+        Outside a body, it was passed over if its handle is gone, or its reader awaits another
+        message. A ``time_limit`` covers readers that leave their messages to other tasks.
+        """
+        consumer = self.batch.consumer
+        if self.slot is not None or self.taken_by is None or consumer._time_limit is not None:
+            return self.is_begun
+        return self.taken_by[2]() is not None and not any(map(self.is_read_by, consumer._askers))
+
     def _notice_loss(self) -> str:
         reason = "" if self.is_settled else self.batch.session.reason
         return self.reason_lost or reason
 
     # ------------------------------------------------------------- outside a body
+
+    def is_read_by(self, taker: Taker) -> bool:
+        """Return whether a task or thread, or a helper that has ended, has it outside a body."""
+        if self.taken_by is None or self.slot is not None:
+            return False
+        reader = self.taken_by[0]
+        return reader is taker or (
+            reader.done() if asyncio.isfuture(reader) else has_given_up(reader)
+        )
 
     def begin_taker_slot(self, opening: Read | None) -> None:
         """Make a stop wait for the message, if the program has it outside a body.
@@ -158,8 +179,11 @@ class MessageState:
 
     # ------------------------------------------------------------- returning and losing
 
-    def abandon(self, error: BaseException | None = None) -> None:
-        """Return the message without waiting; this uses a try only if it failed with ``error``."""
+    def abandon(self, error: BaseException | None = None, *, together: bool = False) -> None:
+        """Return the message without waiting; this uses a try only if it failed with ``error``.
+
+        With ``together``, another message may have caused the error.
+        """
         if self.slot is not None and self.slot.threads:
             OVERRUNS[self.slot] = self
         self.end_slot()
@@ -173,7 +197,7 @@ class MessageState:
         elif error is not None:
             reason = error_text(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
             back = self._fail_try(reason)
-        self.batch.report(back=[back])
+        self.batch.report(back=[back], together=together)
 
     def time_out(self, reason: str) -> None:
         """Cancel its body, and return it to the group as a failed try."""

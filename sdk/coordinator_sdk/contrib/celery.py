@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from celery import beat
+from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import OperationalError
 
 from .._connection.process import process_facts
@@ -98,7 +99,12 @@ class Scheduler(beat.Scheduler):
     @property
     def election(self) -> str:
         """Name of the election."""
-        return f"celery/beat/{self.app.main or 'celery'}"
+        if not self.app.main:
+            raise ImproperlyConfigured(
+                'the application needs a name, as in Celery("shop"): unnamed applications would '
+                "share one election, and only one of them would send its tasks"
+            )
+        return f"celery/beat/{self.app.main}"
 
     def _key(self, client: Client, entry: str) -> str:
         """Return the key with an entry's last run time; an empty ``entry`` yields their prefix."""
@@ -233,9 +239,13 @@ class Scheduler(beat.Scheduler):
 
     def close(self) -> None:
         """Close the scheduler, so that a standby takes over immediately."""
+        term = self._term or (self._candidacy.term if self._candidacy else None)
         client, self._client, self._term, self._candidacy = self._client, None, None, None
         try:
             super().close()
         finally:
+            if term is not None:  # Closing would not release what another thread has acquired.
+                with contextlib.suppress(CoordinatorError):
+                    term.resign()
             if client is not None:
                 client.close()

@@ -122,7 +122,7 @@ class Groups(Grants[GroupInfo]):
         Example::
 
             warm = client.groups.latch("warm", 3)
-            await warm.arrive()  # this process is ready
+            await warm.arrive("cache-1")  # this process is ready
             await warm.wait()  # all three are
 
         Args:

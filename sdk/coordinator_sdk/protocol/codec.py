@@ -278,12 +278,6 @@ class RequestDecoder:
             self._decode_typed = self._from_json
             self._decode_untyped = msgspec.json.Decoder().decode
 
-    def decode(
-        self, data: Buffer | str
-    ) -> tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]]]:
-        """Decode one frame as `decode_timed` does, without the time at which it was sent."""
-        return self.decode_timed(data)[:3]
-
     def decode_timed(self, data: Buffer | str) -> DecodedFrame:
         """Decode one frame.
 

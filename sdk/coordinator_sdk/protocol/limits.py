@@ -25,6 +25,8 @@ from .tickets import (
 
 UNITS_MAX = 1_000_000_000
 """The most units of a rate or a burst."""
+ENDED_MAX = 100
+"""The most earlier batches that one `LimitTake` can settle."""
 PER_MS_MAX = 86_400_000
 """The longest period of a rate: a day."""
 

@@ -35,11 +35,12 @@ class ClusterFinding(Struct, array_like=True):
     """A current problem.
 
     Attributes:
-        kind: For the cluster: ``no_leader``, ``not_serving``, ``slow_disk``, ``member_lost``,
-            ``no_space``, ``corrupt``, ``client_flood`` or ``task_failed``.
+        kind: For the cluster: ``no_leader``, ``not_serving``, ``slow_disk``, ``lacks_cpu``,
+            ``member_lost``, ``no_space``, ``corrupt``, ``client_flood`` or ``task_failed``.
             For applications: ``service_unavailable``, ``service_vanished``,
             ``instance_flapping``, ``election_vanished``, ``election_failing``, ``lock_stuck``,
-            ``subscriber_stuck``, ``consumer_stalled``, ``backlog_growing``, ``dead_letters``,
+            ``subscriber_stuck``, ``consumer_stalled``, ``backlog_growing``, ``backlog_filling``,
+            ``dead_letters``,
             ``schedule_failing``, ``schedule_missed``, ``schedule_skipped``,
             ``namespace_near_quota`` or ``prefix_near_quota``.
         level: ``bad`` or ``warning``.

@@ -21,10 +21,10 @@ import subprocess
 import sys
 import time
 import urllib.request
-from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
+from .._base.arguments import Duration, unchecked_seconds
 from ..errors import ConnectFailed
 from ._embedded import (
     EmbeddedCluster,
@@ -42,7 +42,6 @@ from ._ports import free_port, is_taken
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from .._base.arguments import Duration
 
 __all__ = [
     "ClusterProcess",
@@ -86,12 +85,7 @@ def _command() -> list[str]:
     return [program, "serve"]
 
 
-def _seconds(within: Duration) -> float:
-    """Convert a waiting time; it may be negative, if it is what remains of a deadline."""
-    return within.total_seconds() if isinstance(within, timedelta) else within
-
-
-def _open(url: str, within: float) -> Any:
+def _open(url: str | urllib.request.Request, within: float) -> Any:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     return opener.open(url, timeout=within)
 
@@ -138,6 +132,7 @@ class CoordinatorProcess:
         self.command: list[str] = []
         self.environment: dict[str, str] = dict(environment or {})
         self._process: subprocess.Popen[bytes] | None = None
+        self._headers: dict[str, str] = {}
         self._is_terminating = False
         self._log_offset = 0
 
@@ -158,7 +153,7 @@ class CoordinatorProcess:
             ConnectFailed: The server is not ready after ``within`` seconds or has exited, or
                 another program uses its port.
         """
-        deadline = time.monotonic() + _seconds(within)
+        deadline = time.monotonic() + unchecked_seconds(within)
         self.spawn()
         self.wait_until_ready(deadline - time.monotonic())
         return self
@@ -226,7 +221,7 @@ class CoordinatorProcess:
             TimeoutError: The process is still running after ``within`` seconds.
         """
         assert self._process is not None
-        within = _seconds(within)
+        within = unchecked_seconds(within)
         try:
             return self._process.wait(within)
         except subprocess.TimeoutExpired:
@@ -266,7 +261,8 @@ class CoordinatorProcess:
         Raises:
             OSError: The server does not respond in ``within`` seconds.
         """
-        with _open(f"{self.url}/v1/cluster/status", _seconds(within)) as answer:
+        request = urllib.request.Request(f"{self.url}/v1/cluster/status", headers=self._headers)
+        with _open(request, unchecked_seconds(within)) as answer:
             status: dict[str, Any] = json.load(answer)
             return status
 
@@ -278,7 +274,7 @@ class CoordinatorProcess:
         """
         process = self._process
         assert process is not None
-        deadline = time.monotonic() + _seconds(within)
+        deadline = time.monotonic() + unchecked_seconds(within)
         answered_at = 0.0
         while time.monotonic() < deadline:
             status = process.poll()
@@ -303,7 +299,7 @@ class CoordinatorProcess:
         """Whether its log says so, or it has stayed alive for `SILENT_SECONDS` since the answer."""
         with self.log.open("rb") as log:
             log.seek(self._log_offset)
-            if b"serving http" in log.read():  # not "not serving yet", nor "serving alone"
+            if b"serving http" in log.read():  # not "not serving yet"
                 return True
         return time.monotonic() - answered_at > SILENT_SECONDS
 
@@ -368,7 +364,7 @@ class ClusterProcess:
         Raises:
             ConnectFailed: A member is not ready after ``within`` seconds, or has exited.
         """
-        deadline = time.monotonic() + _seconds(within)
+        deadline = time.monotonic() + unchecked_seconds(within)
         try:
             for member in self.members:
                 if not member.is_running:
@@ -386,7 +382,7 @@ class ClusterProcess:
         Raises:
             ConnectFailed: There is no leader after ``within`` seconds.
         """
-        deadline = time.monotonic() + _seconds(within)
+        deadline = time.monotonic() + unchecked_seconds(within)
         while time.monotonic() < deadline:
             leader = self._agreed_leader()
             if leader is not None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._base import lineage
 from .._blocking.background import Background
+from .._connection.process import innermost_frames
 from .._workers.slot import enclosing_slots
 from .._workers.worker import Worker
 
@@ -78,7 +79,7 @@ class Acquirer:
         return self._is_suspended() or self._is_on_stack() or self._is_suspended()
 
     def _is_on_stack(self) -> bool:
-        innermost = sys._current_frames().get(self._thread.ident or 0)
+        innermost = innermost_frames().get(self._thread.ident or 0)
         return self._outermost in _program_frames(innermost)
 
     def _is_suspended(self) -> bool:
@@ -110,7 +111,7 @@ def _blocked_caller() -> tuple[threading.Thread, FrameType | None]:
 
     Without such a thread, return the current one and no frame.
     """
-    task, innermost = asyncio.current_task(), sys._current_frames()
+    task, innermost = asyncio.current_task(), innermost_frames()
     for thread in threading.enumerate():
         if thread.ident not in innermost:
             continue

@@ -64,7 +64,7 @@ class VirtualClock:
         began, skipped_ms = time.monotonic(), 0
         self._jump(members, 0)  # so that timers that were just created are scheduled
         while (left_ms := wanted_ms - skipped_ms - int(1000 * (time.monotonic() - began))) > 0:
-            renewed = self._renewed_leases(members)
+            renewed = own_clients.renewed_leases([member.url for member in members])
             due_ms = [
                 member._call(partial(member._member.node.next_due_ms, renewed))
                 for member in members
@@ -76,14 +76,11 @@ class VirtualClock:
 
     def _jump(self, members: Sequence[EmbeddedCoordinator], duration_ms: int) -> None:
         """Move the clocks forward, and run what is due then."""
-        renewed = self._renewed_leases(members)
+        urls = [member.url for member in members]
+        renewed = own_clients.renewed_leases(urls)
         for member in members:
             member._await(partial(member._member.node.pass_time, duration_ms, renewed))
-        own_clients.pass_time([member.url for member in members], duration_ms / 1000)
-
-    def _renewed_leases(self, members: Sequence[EmbeddedCoordinator]) -> frozenset[int]:
-        """Return the leases that clients in this process keep alive."""
-        return frozenset(own_clients.renewed_leases([member.url for member in members]))
+        own_clients.pass_time(urls, duration_ms / 1000)
 
 
 class EmbeddedSession:
@@ -390,7 +387,8 @@ class EmbeddedCluster:
             options: Extra options of ``coordinator serve``, the same for all.
         """
         names = [f"m{number}" for number in range(1, size + 1)]
-        peer_urls = [f"http://127.0.0.1:{free_port()}" for _ in names]
+        # The member with the lowest URL creates the cluster, and is its first leader.
+        peer_urls = sorted(f"http://127.0.0.1:{free_port()}" for _ in names)
         initial = ",".join(f"{name}={url}" for name, url in zip(names, peer_urls, strict=True))
         self.members: list[EmbeddedCoordinator] = [
             EmbeddedCoordinator(

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Any
 
 from ..client import CLOSE_SECONDS, Client
 from ..errors import ConnectionLost
+from ..sessions import AT_EXIT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -39,7 +41,7 @@ class LoopClient(Client):
             if not link.closed:
                 link.closing = True  # nothing is to be registered again
                 try:
-                    await self.sessions.close(CLOSE_SECONDS)
+                    await self.sessions._close(CLOSE_SECONDS, AT_EXIT)
                 finally:
                     link.abort(ConnectionLost("the event loop is shutting down"))
                     await asyncio.sleep(0)  # the transport closes its socket in the next turn
@@ -48,13 +50,10 @@ class LoopClient(Client):
         """Close the client from code that has no running event loop."""
         link = self._link
         if link.is_begun and not link.own_loop.is_closed():
-            link.own_loop.run_until_complete(self.close())
+            link.own_loop.run_until_complete(self._close(None, AT_EXIT))
             return
-        loop = asyncio.new_event_loop()
-        try:
-            loop.run_until_complete(self.close())
-        finally:
-            loop.close()
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            loop.run_until_complete(self._close(None, AT_EXIT))
 
 
 async def _start(generator: AsyncGenerator[None, None]) -> Any:

@@ -38,14 +38,14 @@ def connections_to(urls: Collection[str]) -> list[ClusterConnection]:
     ]
 
 
-def renewed_leases(urls: Collection[str]) -> list[int]:
+def renewed_leases(urls: Collection[str]) -> frozenset[int]:
     """Return the leases that clients in this process keep alive, unless they are cut off."""
-    return [
+    return frozenset(
         lease
         for link in connections_to(urls)
         if link not in _cut_off
         for lease in list(link.renewals.by_lease)
-    ]
+    )
 
 
 def end_leases(urls: Collection[str], leases: Sequence[int]) -> None:

@@ -6,6 +6,7 @@ import contextlib
 import os
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from ..credentials import Password
 from . import ClusterProcess, CoordinatorProcess, _is_server_importable
 from ._embedded import embedded, embedded_cluster, option_list, temporary_directory
 from ._fault_blocks import fault_block
@@ -14,6 +15,8 @@ from ._own_clients import cut_off
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+APPLICATION_USER = "application"
+"""The name and password of the user with the test's role. The password of ``root`` is ``root``."""
 _SETTINGS = ("COORDINATOR_", "ETCD_")
 _EMBEDDED_ONLY = ("clock", "expire_sessions", "full_disk", "is_paused", "session")
 
@@ -56,8 +59,30 @@ class _Cluster(_Faults, ClusterProcess):
 
 
 @contextlib.contextmanager
-def fixture_server(options: Sequence[str], *, is_cluster: bool) -> Iterator[Any]:
-    """Run an empty server or cluster for one test."""
+def fixture_server(options: Sequence[str], role: str, *, is_cluster: bool = False) -> Iterator[Any]:
+    """Run a server or cluster for one test; with a role, it requires a login."""
+    with _empty_server(options, is_cluster=is_cluster) as server:
+        if role:
+            _enable_authentication(server, role)
+        yield server
+
+
+def _enable_authentication(server: Any, role: str) -> None:
+    """Add the namespace as in production, and a user with one of its roles."""
+    from ..sync import Client
+
+    with Client(server.url, auth=Password("root", "root")) as root:
+        root.auth.init("root")
+        root.namespaces.add(root.namespace)
+        root.auth.add_user(APPLICATION_USER, APPLICATION_USER)
+        root.auth.grant_role(APPLICATION_USER, role)
+        for member in getattr(server, "members", [server]):
+            if isinstance(member, _Server):  # `status` and `leader` ask it over HTTP.
+                member._headers = {"Authorization": f"Bearer {root.auth.create_key('root').secret}"}
+
+
+@contextlib.contextmanager
+def _empty_server(options: Sequence[str], *, is_cluster: bool) -> Iterator[Any]:
     if _is_server_importable():
         with (embedded_cluster if is_cluster else embedded)(options=options) as server:
             yield server

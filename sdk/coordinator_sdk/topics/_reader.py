@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from .._base.unused_warnings import AsyncOnly, ExplainsAttributes
-from .._parts.reader import Receives, stands_still
+from .._parts.reader import Receives
 from ..errors import ClientClosed, CoordinatorError, InvalidRequest
 from ..protocol.topics import TopicMessage
 from ._message_stream import GAPS_KEPT
@@ -70,7 +70,7 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
     @property
     def stands_still(self) -> bool:
         """Whether the reader is stalled: there is no connection, or the member has no leader."""
-        return stands_still(self._topics._link)
+        return self._topics._link.stands_still
 
     @property
     def closed(self) -> bool:

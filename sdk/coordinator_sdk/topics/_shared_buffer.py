@@ -80,7 +80,7 @@ class SharingStream(MessageStream):
         on_gap: Callable[[TopicGap], None] | None,
         checkpoint: Checkpoint | None,
     ) -> None:
-        super().__init__(body, on_gap is not None, FIRST_CREDIT, on_gap, checkpoint)
+        super().__init__(body, FIRST_CREDIT, on_gap, checkpoint)
         self.bind(link)
         self.settled = asyncio.Event()
         self.has_turn = False

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 from typing import TYPE_CHECKING, Any, Final, Self
 
 import msgspec
+from msgspec.structs import replace
+
+from ..errors import InvalidRequest
 
 if TYPE_CHECKING:
     from .._base.health import HealthCheck
@@ -20,8 +22,6 @@ if TYPE_CHECKING:
 SOCKET_VARIABLE: Final = "COORD_RUN_SOCKET"
 """Names the socket on which ``coordctl run`` listens."""
 REASON_CHARACTERS: Final = 1000
-
-_log = logging.getLogger("coordinator_sdk")
 
 
 class Report(msgspec.Struct):
@@ -41,11 +41,12 @@ class Report(msgspec.Struct):
 
 
 class RunChannel:
-    """Reports to ``coordctl run`` within an ``async with``, or warns that this is impossible."""
+    """Reports to ``coordctl run`` within an ``async with``."""
 
     def __init__(self, service: str, options: dict[str, Any], health: HealthCheck | None) -> None:
         self._report = Report(service, options)
         self._health = health
+        self._failure = ""
         self._writer: asyncio.StreamWriter | None = None
 
     async def ready(self) -> None:
@@ -64,9 +65,16 @@ class RunChannel:
             self._report.failure = reason
             self._send()
 
+    def set_failure(self, reason: str) -> None:
+        """Report a failure that overrides the health check; an empty reason ends it."""
+        if reason != self._failure:
+            self._failure = reason
+            self._send()
+
     def _send(self) -> None:
         if self._writer is not None and not self._writer.is_closing():
-            self._writer.write(msgspec.json.encode(self._report) + b"\n")
+            report = replace(self._report, failure=self._failure or self._report.failure)
+            self._writer.write(msgspec.json.encode(report) + b"\n")
 
     async def __aenter__(self) -> Self:
         if path := os.environ.get(SOCKET_VARIABLE):
@@ -74,11 +82,11 @@ class RunChannel:
                 _, self._writer = await asyncio.open_unix_connection(path)
         ignored = [*self._report.options, *(["check"] if self._health else [])]
         if self._writer is None and ignored:
-            _log.warning(
-                "%s is registered by its parent process, which cannot be reached; these "
-                "arguments are ignored: %s",
-                self._report.service,
-                ", ".join(f"{name}=" for name in ignored),
+            raise InvalidRequest(
+                f"{self._report.service} is registered by its parent process, which cannot be "
+                f"reached to apply {', '.join(f'{name}=' for name in ignored)}: let the "
+                f"application inherit {SOCKET_VARIABLE} and open that socket, or pass these "
+                "settings to `coordctl run` instead"
             )
         self._send()
         return self

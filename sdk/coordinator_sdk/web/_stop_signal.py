@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import signal
 import socket
@@ -14,7 +15,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, Self
 
-from .._workers.sigterm import is_loop_handler, reinstall
+from .._workers.sigterm import is_loop_handler, is_programs_handler, reinstall
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -44,7 +45,7 @@ class HeldSignal:
         self._on_caught = on_caught
         self._on_signal = on_signal
         self._loop = asyncio.get_running_loop()
-        self._previous_handler: Any = None
+        self.previous: Any = None
         self._is_caught = False
         self._has_exited = False
         self._wakeup_filter: _WakeupFilter | None = None
@@ -57,8 +58,8 @@ class HeldSignal:
 
     def _on_sigterm(self, number: int, frame: FrameType | None) -> None:
         if self._has_exited:  # An application that started later has restored this handler.
-            if callable(self._previous_handler):
-                self._previous_handler(number, frame)
+            if callable(self.previous):
+                self.previous(number, frame)
             elif signal.getsignal(number) == self._on_sigterm:
                 self.pass_on()
         elif not self._is_caught:
@@ -70,11 +71,13 @@ class HeldSignal:
         if self._wakeup_filter is not None:
             self._wakeup_filter.close()
             self._wakeup_filter = None
-        if (
-            self._previous_handler is not None
-            and signal.getsignal(signal.SIGTERM) == self._on_sigterm
-        ):
-            signal.signal(signal.SIGTERM, self._previous_handler)
+        # The handler of an application that has ended would keep later workers from draining.
+        while isinstance(earlier := getattr(self.previous, "__self__", None), HeldSignal):
+            if not earlier._has_exited:
+                break
+            self.previous = earlier.previous
+        if self.previous is not None and signal.getsignal(signal.SIGTERM) == self._on_sigterm:
+            signal.signal(signal.SIGTERM, self.previous)
 
     def __enter__(self) -> Self:
         if sys.platform == "win32" or threading.current_thread() is not threading.main_thread():
@@ -82,7 +85,7 @@ class HeldSignal:
         handler = signal.getsignal(signal.SIGTERM)
         if handler in (None, signal.SIG_IGN):  # None: set outside Python, so it can't be restored
             return self
-        self._previous_handler = handler
+        self.previous = handler
         if is_loop_handler(handler):
             self._wakeup_filter = _WakeupFilter(self._loop)
         signal.signal(signal.SIGTERM, self._on_sigterm)
@@ -91,6 +94,32 @@ class HeldSignal:
     def __exit__(self, *exc: object) -> None:
         self._restore()
         self._has_exited = True
+
+
+class Failure:
+    """Stops a running application, whose lifespan then raises the error as it leaves a ``with``."""
+
+    def __init__(self) -> None:
+        self._error: Exception | None = None
+        self._lifespan = asyncio.current_task()
+        is_main = threading.current_thread() is threading.main_thread()
+        self._has_server = is_main and is_programs_handler(signal.getsignal(signal.SIGTERM))
+
+    def stop_application(self, error: Exception) -> None:
+        """Signal the server, which ignores the end of a lifespan; without one, cancel that."""
+        self._error = error
+        logging.getLogger("coordinator_sdk").error("the application is stopping: %s", error)
+        if self._has_server:
+            signal.raise_signal(signal.SIGTERM)
+        elif self._lifespan is not None:
+            self._lifespan.cancel()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        if self._error is not None:
+            raise self._error
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ import { Connection, type ConnectionOptions } from "./connection/connection.ts";
 import { Elections } from "./elections.ts";
 import { KV } from "./kv.ts";
 import { Locks } from "./locks.ts";
+import { defaultNamespace } from "./platform.ts";
 import { Services } from "./services.ts";
 import { SessionPool, type Sessions } from "./sessions.ts";
 import { checkDuration } from "./time.ts";
@@ -15,7 +16,7 @@ const CONNECT_TIMEOUT_MS = 10_000;
 const CLOSE_MS = 2000;
 
 export interface ClientOptions extends Omit<ConnectionOptions, "followCluster" | "onHeader"> {
-  /** The namespace of locks, elections, services and topics. Default: `default`. */
+  /** The namespace of locks, elections, services and topics. Default: `COORDINATOR_NAMESPACE`, or else `default`. */
   namespace?: string | undefined;
   /** How long `connect` waits for a member. With 0 it returns at once, and calls wait instead. Default: 10,000. */
   connectTimeoutMs?: number | undefined;
@@ -33,7 +34,8 @@ export interface Client extends AsyncDisposable {
   readonly connection: Connection;
   /**
    * Abort the signals of locks and leaderships, and give their callbacks up to 5 s to settle. Then release everything
-   * that the client holds, end its streams and disconnect. Node can then exit.
+   * that the client holds, end its streams and disconnect. Node can then exit. The session of a callback that is
+   * still running is not ended, but expires with its TTL.
    *
    * While a callback settles, `held` is false, but the cluster keeps its lock and applies its guarded writes.
    * Its request resolves if it returns in time. If it is late or throws the abort, its request rejects with
@@ -44,7 +46,7 @@ export interface Client extends AsyncDisposable {
 
 /** Connect to a cluster. Rejects with `connect_failed` if no member answers in time. */
 export async function connect(options: ClientOptions): Promise<Client> {
-  const { namespace = "default", connectTimeoutMs = CONNECT_TIMEOUT_MS, ...rest } = options;
+  const { namespace = defaultNamespace(), connectTimeoutMs = CONNECT_TIMEOUT_MS, ...rest } = options;
   checkDuration("connectTimeoutMs", connectTimeoutMs);
   const sessions = new SessionPool(() => new Connection({ ...rest, followCluster: false }));
   const { connection } = sessions;

@@ -1,6 +1,6 @@
 /** Elections: one leader among many candidates, with a fencing token for each term. */
 
-import { type Data, encode, toText, withBytes } from "./bytes.ts";
+import { type Data, encode, withBytes } from "./bytes.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { Context, ReadOptions } from "./context.ts";
 import { CoordinatorError, hasCode } from "./errors.ts";
@@ -229,5 +229,5 @@ function toLeader(leader: ElectionLeader | null): Leader | undefined {
   if (!leader) return undefined;
   const { value, encoding, token, session, application, host, pid } = leader;
   const since = new Date(leader.since_ms);
-  return withBytes({ value: toText(value, encoding), token, session, application, host, pid, since }, value, encoding);
+  return withBytes({ value, token, session, application, host, pid, since }, "value", encoding);
 }

@@ -339,7 +339,8 @@ export class Ticket {
     if (this.#state !== "held") return;
     this.lose(error.message);
     // The session is not closed before its instances have moved; the next holder need not wait for that.
-    if (!this.#pool.closing.aborted && !this.#session.isLostEarly) this.#sendRelease().catch(ignore);
+    const mustStay = this.#session.isLostEarly || this.#session.isLeftToExpire;
+    if (!this.#pool.closing.aborted && !mustStay) this.#sendRelease().catch(ignore);
   }
 
   #end(reason: CoordinatorError | undefined): void {
@@ -390,8 +391,6 @@ export class Ticket {
       } catch (error) {
         if (!(error instanceof CoordinatorError)) throw error;
         if (failures && error.code === "not_held") return; // An earlier attempt was applied.
-        // Only the end of its session can free the ticket now, and a shared one would be renewed for ever.
-        if (error.code === "permission_denied") this.#pool.retire(this.#session);
         if (!isTemporary(error)) throw error;
       }
       await sleep(backoff(failures + 1), this.#session.signal);

@@ -1,6 +1,6 @@
 /** Keys, and watches of them. */
 
-import { type Data, encode, toBytes, toText, withBytes } from "./bytes.ts";
+import { type Data, decodeText, encode, toBytes, withBytes } from "./bytes.ts";
 import { NO_ID, type Params } from "./connection/messages.ts";
 import type { Context, ReadOptions } from "./context.ts";
 import { CoordinatorError, invalid } from "./errors.ts";
@@ -40,7 +40,7 @@ export interface GetOptions extends ReadOptions {
 
 export interface ChangeOptions extends WriteOptions {
   /** Write only if this is the key's `modRevision`, or 0 and it does not exist; otherwise fail with `conflict`. */
-  ifRevision?: number | undefined;
+  ifRevision?: number;
 }
 
 export interface PutOptions extends ChangeOptions {
@@ -174,12 +174,12 @@ function toRange(key: string, isPrefix: boolean | undefined) {
 
 function toEntry(kv: KeyValue): Entry {
   const entry = {
-    key: toText(kv.key, kv.key_encoding),
-    value: toText(kv.value, kv.encoding),
+    key: kv.key,
+    value: kv.value,
     createRevision: kv.create_revision,
     modRevision: kv.mod_revision,
     version: kv.version,
     session: kv.lease === NO_ID ? undefined : kv.lease,
   };
-  return withBytes(entry, kv.value, kv.encoding);
+  return withBytes(decodeText(entry, "key", kv.key_encoding), "value", kv.encoding);
 }

@@ -1,7 +1,19 @@
 /** What the client uses of Node where it runs there. Nothing is imported, so browsers need no shims. */
 
+interface TcpProbe {
+  connecting: boolean;
+  on(event: string, listener: () => void): void;
+  unref(): void;
+  destroy(): void;
+}
+
 interface Builtins {
   "node:os": { hostname(): string; uptime(): number };
+  "node:net": { connect(port: number, host: string): TcpProbe };
+  "node:timers/promises": {
+    setImmediate(): Promise<void>;
+    setTimeout(ms: number, value: undefined, options: { ref: boolean }): Promise<void>;
+  };
   "node:diagnostics_channel": Record<
     "subscribe" | "unsubscribe",
     (channel: string, listener: (message: never) => void) => void
@@ -11,6 +23,7 @@ interface Builtins {
 interface Process {
   pid?: number;
   argv?: string[];
+  env?: Record<string, string | undefined>;
   emitWarning?(message: string, type: string): void;
   getBuiltinModule?<K extends keyof Builtins>(name: K): Builtins[K];
 }
@@ -35,6 +48,11 @@ export function ifAllowed<T>(call: () => T): T | undefined {
 /** Return one of Node's modules; undefined in a browser. */
 export function builtin<K extends keyof Builtins>(name: K): Builtins[K] | undefined {
   return ifAllowed(() => process?.getBuiltinModule?.(name));
+}
+
+/** Return the namespace of a program that selects none itself. */
+export function defaultNamespace(): string {
+  return ifAllowed(() => process?.env?.COORDINATOR_NAMESPACE?.trim()) || "default";
 }
 
 /** Whether this runs in a web page or its worker, whose sockets carry the page's origin. */

@@ -16,6 +16,7 @@ export type Status = "passing" | "warning" | "critical" | "draining" | "maintena
 export interface RegisterOptions {
   /** The id of the instance. A process that registers an id takes it over. Default: a random one. */
   instance?: string | undefined;
+  /** The host name or IP address at which callers reach it; required with `port`. */
   address?: string | undefined;
   port?: number | undefined;
   tags?: string[] | undefined;
@@ -62,6 +63,8 @@ export interface Registration extends AsyncDisposable {
 
 /** The shortest pause before a refused watch is opened again, because each attempt may cost a failed login. */
 const REWATCH_MIN_MS = 500;
+/** An address that means "every interface", even as part of a URL or with a port. */
+const WILDCARD = /^(\w+:\/\/)?(0\.0\.0\.0|\[[0:]+\])([:/]|$)|^0*:[0:]*:0*$/;
 export const STATUSES: readonly string[] = ["passing", "warning", "critical", "draining", "maintenance"];
 
 export class KeptRegistration implements Registration {
@@ -90,7 +93,12 @@ export class KeptRegistration implements Registration {
 
   constructor({ sessions, namespace }: Context, service: string, options: RegisterOptions) {
     checkOptions("services.register", options, REGISTER_OPTIONS);
-    const { tags } = options;
+    const { tags, address, port } = options;
+    // Without a port, the address may be a URL, a socket path or empty.
+    if (WILDCARD.test(address ?? "") || (port && (!address || /\/|^[^:]*:[^:]*$/.test(address)))) {
+      const rule = "expected the host name or IP address at which callers reach the instance, such as 10.0.0.5";
+      throw invalid("address", `${rule}, without a scheme or port; got ${JSON.stringify(address)}`);
+    }
     const metadata = toRecord(options.metadata);
     this.service = service;
     this.instance = options.instance || randomId(); // Chosen here, so that an unanswered request can be undone.
@@ -170,7 +178,7 @@ export class KeptRegistration implements Registration {
       let session: RenewedSession | undefined;
       let leave: () => void = ignore;
       try {
-        session = await this.#pool.shared(ttlMs);
+        session = await this.#pool.shared(ttlMs, this.#sessionIds.size === 0); // Only the first attempt skips the pause.
         if (this.signal.aborted) return;
         if (!session.alive) continue; // It was retired before this request could use it.
         leave = session.attach(ignore); // Otherwise it would count as idle until the answer comes.

@@ -1,7 +1,7 @@
 /** Service registration and discovery. */
 
 import type { Context, ReadOptions } from "./context.ts";
-import { instanceFilter, rangeFilter, warnIfMeantAsRange } from "./filters.ts";
+import { instanceFilter, versionFilter } from "./filters.ts";
 import type { Instance as WireInstance } from "./generated/protocol.ts";
 import { checkOptions, READ_OPTIONS, STREAM_OPTIONS, toRecord } from "./options.ts";
 import { KeptRegistration, type RegisterOptions, type Registration, type Status } from "./registration.ts";
@@ -72,11 +72,9 @@ export class Services {
   async discover(service: string, options: InstanceFilter & ReadOptions = {}): Promise<Instance[]> {
     checkOptions("services.discover", options, { ...FILTER_OPTIONS, ...READ_OPTIONS });
     const { connection, namespace } = this.#context;
-    const { tags, zone, serializable } = options;
+    const { tags, zone, version, serializable } = options;
     const metadata = toRecord(options.metadata);
-    // A range is applied here, because the member would not say which versions it skipped.
-    const isInRange = typeof options.version === "string" ? rangeFilter(options.version) : undefined;
-    const version = isInRange ? undefined : options.version;
+    versionFilter(version); // The member would take `^1.2` for an exact version.
     const statuses = options.statuses === "all" ? ["*"] : options.statuses?.slice();
     const params = { namespace, service, tags, metadata, zone, version, statuses, serializable, limit: PAGE_INSTANCES };
     const instances: Instance[] = [];
@@ -86,8 +84,7 @@ export class Services {
       instances.push(...result.instances.map(toInstance));
       page = result.next;
     } while (page);
-    warnIfMeantAsRange(version);
-    return isInRange ? instances.filter(isInRange) : instances;
+    return instances;
   }
 
   /**

@@ -40,7 +40,7 @@ export interface Source<K extends Operation, T> {
   /** Handle an item. Throwing ends the stream. */
   receive(item: Item<K>, sink: Sink<T>): void;
   /** Note that the reader has taken a value. */
-  taken?(value: T): void;
+  taken?(): void;
   /** Return whether the stream can be opened again after an error that is not temporary. */
   recover?(error: CoordinatorError): boolean;
 }
@@ -130,7 +130,7 @@ class ResumingStream<K extends Operation, T> implements Stream<T> {
       const entry = this.#buffer.shift();
       if (entry) {
         this.#bytes -= entry.bytes;
-        this.#source.taken?.(entry.value);
+        this.#source.taken?.();
         this.#regulate();
         return { done: false, value: entry.value };
       }

@@ -106,8 +106,7 @@ export function blockedLoop(ms: number): string {
 }
 
 /** Settle like `promise`, or reject with the signal's reason as soon as that aborts. */
-export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
-  if (!signal) return promise;
+export function abortable<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = () => reject(signal.reason);
     if (signal.aborted) abort();

@@ -1,9 +1,8 @@
 /** One request for a grant, from the call until it is granted: its session, its turn and its deadline. */
 
 import type { Context } from "./context.ts";
-import { CoordinatorError, hasCode } from "./errors.ts";
+import { CoordinatorError, hasCode, invalid } from "./errors.ts";
 import { EXPLAIN_MS, type GrantOptions, type Kind, Ticket } from "./grants.ts";
-import { warnOnce } from "./platform.ts";
 import { checkSession, type RenewedSession, type SessionPool } from "./sessions.ts";
 import { abortable, at, backoff, checkDuration, now, sleep } from "./time.ts";
 
@@ -25,10 +24,13 @@ export async function acquire(
 ): Promise<Ticket> {
   checkDuration("timeoutMs", timeoutMs);
   const given = checkSession(own);
-  if (given && ttlMs && ttlMs !== given.ttlMs) warnOnce("ttlMs is ignored", " in favor of the TTL of the given session");
+  if (given && ttlMs && Math.abs(ttlMs - given.ttlMs) >= 1) {
+    throw invalid("ttlMs", `the given session has a TTL of ${given.ttlMs} ms; omit ttlMs, or pass it to sessions.open`);
+  }
   signal?.throwIfAborted();
   context.sessions.closing.throwIfAborted();
   const deadline = now() + (timeoutMs ?? Infinity);
+  const atOnce = kind !== "elections" || deadline < Infinity; // A campaign is repeated after each loss.
   let ticket: Ticket | undefined;
 
   // Every step of the wait ends with this signal.
@@ -48,7 +50,7 @@ export async function acquire(
       let granted: Promise<void>;
       try {
         await abortable(turn.begun, wait.signal);
-        do session = given ?? (await sharedSession(context.sessions, ttlMs, wait.signal));
+        do session = given ?? (await sharedSession(context.sessions, ttlMs, atOnce, wait.signal));
         while (!given && !session.alive); // It was retired before this request could use it.
         wait.signal.throwIfAborted();
         ticket = new Ticket(context, kind, name, session, deadline, hasFailed);
@@ -78,11 +80,11 @@ export async function acquire(
 }
 
 /** Return the shared session for a TTL, and keep trying to open it during an outage. */
-async function sharedSession(pool: SessionPool, ttlMs: number | undefined, signal: AbortSignal) {
+async function sharedSession(pool: SessionPool, ttlMs: number | undefined, atOnce: boolean, signal: AbortSignal) {
   for (let failures = 1; ; failures++) {
     signal.throwIfAborted();
     try {
-      return await abortable(pool.shared(ttlMs), signal);
+      return await abortable(pool.shared(ttlMs, atOnce), signal);
     } catch (error) {
       // A session that was opened without an answer holds nothing, and expires.
       if (!(error instanceof CoordinatorError && (error.retryable || error.code === "outcome_unknown"))) throw error;

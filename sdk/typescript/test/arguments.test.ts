@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { collectWarnings, open, take, unique, url } from "./support.ts";
+import { open, take, unique, url } from "./support.ts";
 
-test("every method warns once about an unknown option, and still works", async (t) => {
-  const [name, warnings] = [unique(), collectWarnings(t)];
+test("every method refuses an unknown option", async (t) => {
+  const name = unique();
   const options: any = { timeout: 200, omitted: undefined };
-  const { services, locks, elections, topics, kv, sessions } = await open(t, { ...options, namespace: "default" });
+  const { services, locks, elections, topics, kv, sessions } = await open(t, { omitted: undefined } as never);
   const calls = {
     connect: () => open(t, options),
     "services.register": () => services.register(name, options),
@@ -29,8 +29,43 @@ test("every method warns once about an unknown option, and still works", async (
     "kv.watch": () => kv.watch(name, options),
     "sessions.open": () => sessions.open(options),
   };
-  for (const call of Object.values(calls)) await call().then(call);
-  assert.deepEqual(warnings.map((warning) => /^(.*):.*"timeout"/.exec(warning)?.[1]), Object.keys(calls));
+  for (const [method, call] of Object.entries(calls)) {
+    await assert.rejects(call, { code: "invalid_request", details: { field: "timeout" } }, method);
+  }
+});
+
+test("a condition without a value writes nothing", async (t) => {
+  const [{ kv }, key] = [await open(t), unique()];
+  await kv.put(key, "kept");
+  for (const ifRevision of [undefined, null, NaN] as never[]) {
+    const refusal = { code: "invalid_request", details: { field: "ifRevision" } };
+    await assert.rejects(kv.put(key, "new", { ifRevision }), refusal);
+    await assert.rejects(kv.delete(key, { ifRevision }), refusal);
+  }
+  assert.equal((await kv.get(key))?.value, "kept");
+});
+
+test("data that is not UTF-8 can be read only as bytes", async (t) => {
+  const [{ kv, topics, elections }, name, bytes] = [await open(t), unique(), Uint8Array.of(0xff, 0xfe, 0x41)];
+  await Promise.all([kv.put(name, bytes), topics.publish(name, bytes)]);
+  const entry = (await kv.get(name))!;
+  const [message] = await take(await topics.subscribe(name, { start: "earliest" }), 1);
+  const leader = (await elections.campaign(name, { value: bytes }, () => elections.leader(name)))!;
+  assert.deepEqual([entry.bytes, message!.bytes, leader.bytes], [bytes, bytes, bytes]);
+  for (const read of [() => entry.value, () => message!.payload, () => leader.value, () => JSON.stringify(entry)]) {
+    assert.throws(read, TypeError);
+  }
+});
+
+test("an address that nobody can call is refused", async (t) => {
+  const [{ services }, name] = [await open(t), unique()];
+  const refusal = { code: "invalid_request", details: { field: "address" } };
+  for (const address of [undefined, "0.0.0.0", "::", "[::]", "host:80", "http://host"]) {
+    await assert.rejects(services.register(name, { address, port: 80 }), refusal);
+  }
+  await assert.rejects(services.register(name, { address: "http://0.0.0.0:80" }), refusal);
+  for (const address of ["host", "10.0.0.0", "::1"]) await services.register(name, { address, port: 80 });
+  for (const address of [undefined, "host:80", "/run/app.sock"]) await services.register(name, { address });
 });
 
 test("an endpoint may be a URL object, or the URL of the WebSocket", async (t) => {
@@ -91,3 +126,15 @@ for (const kind of [Map, Headers] as any[]) {
     assert.deepEqual((await connection.call("sessions.get", { session: id })).metadata, plain);
   });
 }
+
+test("COORDINATOR_NAMESPACE selects the namespace, unless the program does", async (t) => {
+  const [name, namespace] = [unique(), unique()];
+  process.env.COORDINATOR_NAMESPACE = namespace;
+  try {
+    await (await open(t)).services.register(name, { address: "127.0.0.1", port: 1 });
+    assert.equal((await (await open(t, { namespace })).services.discover(name)).length, 1);
+    assert.equal((await (await open(t, { namespace: "default" })).services.discover(name)).length, 0);
+  } finally {
+    delete process.env.COORDINATOR_NAMESPACE;
+  }
+});

@@ -73,7 +73,7 @@ test("a token function that hangs is called again, on the same connection", asyn
   assert.equal(client.connection.hello, hello);
 });
 
-test("a lock whose release is denied is freed, and the client's other holdings go on", async (t) => {
+test("a lock is released after its permission is revoked, and the client's other holdings go on", async (t) => {
   const [root, name, other] = [await open(t, ROOT), unique(), unique()];
   const user = { user: "bob", password: "another password" };
   const permit = (action: string, on: string) => ({ role: "bob", domain: { action, namespace: "*", name: on } });
@@ -88,13 +88,6 @@ test("a lock whose release is denied is freed, and the client's other holdings g
   const [holder, registration] = [await hold(client, other), await client.services.register(name)];
   const request = client.locks.request(name, async () => {
     await root.connection.call("roles.revoke", revoked);
-    // Only a cluster below format 6 denies the release.
-    const deny = () => Promise.reject(new CoordinatorError("permission_denied", "denied"));
-    const call = t.mock.method(client.connection, "call");
-    const original = Object.getPrototypeOf(client.connection).call.bind(client.connection);
-    call.mock.mockImplementation((op, params, options) =>
-      op === "locks.release" && (params as { name: string }).name === name ? deny() : original(op, params, options),
-    );
     throw new RangeError("the callback's own");
   });
   await assert.rejects(request, RangeError);

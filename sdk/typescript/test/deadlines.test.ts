@@ -89,12 +89,21 @@ suite("deadlines", { concurrency: true }, () => {
     ]);
   });
 
-  test("closing the client aborts its holders and waiters, and frees the lock", async (t) => {
+  test("closing the client aborts its holders and waiters, and keeps the lock of a running callback", async (t) => {
     const [direct, client, name] = [await open(t), await open(t), unique()];
-    const { lock } = await hold(client, name);
+    const { lock } = await hold(client, name, { ttlMs: 600_000 });
     const waiting = assert.rejects(client.locks.request(name, assert.fail), { code: "client_closed" });
     await queued(direct, name, 1);
     await Promise.all([client.close(), waiting, aborted(lock.signal)]);
-    assert.deepEqual(await direct.locks.query(name), { holders: [], queue: [] });
+    assert.equal((await direct.locks.query(name)).holders.length, 1);
+  });
+
+  test("closing a session keeps the lock of a running callback", async (t) => {
+    const [client, name] = [await open(t), unique()];
+    const session = await client.sessions.open({ ttlMs: 600_000 });
+    await hold(client, name, { session });
+    await session.close();
+    await client.kv.put(name, "follows any release");
+    assert.equal((await client.locks.query(name)).holders.length, 1);
   });
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instance, InstanceFilter, RegisterOptions } from "../src/index.ts";
 import table from "./filters.json" with { type: "json" };
-import { open, take, unique, until } from "./support.ts";
+import { open, take, unique } from "./support.ts";
 
 const ids = (instances: Instance[]) => instances.map(({ instance }) => instance).join("");
 
@@ -16,28 +16,11 @@ test("discover and watch select the instances of the shared table", async (t) =>
   }
 });
 
-test("filters that miss silently are reported once", async (t) => {
-  const [{ services }, service, warnings] = [await open(t), unique(), [] as string[]];
-  const note = ({ message }: Error) => void (message.includes(service) && warnings.push(message));
-  process.on("warning", note);
-  t.after(() => process.off("warning", note));
-  await services.register(service, { version: "2.3.0-SNAPSHOT" });
-  for (let round = 0; round < 2; round++) {
-    await services.discover(service, { version: ">=2" });
-    await take(await services.watch(service, { version: ">=2" }), 1);
+test("a filter that cannot match is refused", async (t) => {
+  const [{ services }, service] = [await open(t), unique()];
+  const filters = [{ version: "^1.2" }, { version: "1.*" }, { version: ">=x" }, { statuses: ["healthy"] }, { tags: { env: "prod" } }];
+  for (const filter of filters as never[]) {
+    await assert.rejects(services.discover(service, filter), { code: "invalid_request" });
+    await assert.rejects(services.watch(service, filter), { code: "invalid_request" });
   }
-  await services.watch(service, { statuses: [service as "passing"] });
-  await until(() => warnings.some((text) => text.startsWith("statuses")));
-  assert.equal(warnings.length, 2);
-  assert.match(warnings[0]!, /2\.3\.0-SNAPSHOT/);
-});
-
-test("a range in npm's notation is reported", async (t) => {
-  const [{ services }, service, warnings] = [await open(t), unique(), [] as string[]];
-  const note = ({ message }: Error) => void warnings.push(message);
-  process.on("warning", note);
-  t.after(() => process.off("warning", note));
-  await services.discover(service, { version: "^71.2" });
-  await services.watch(service, { version: "71.*" });
-  await until(() => ["^71.2", "71.*"].every((version) => warnings.some((text) => text.includes(version))));
 });

@@ -5,6 +5,7 @@ import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers";
 import { Connection, type ConnectionOptions, NO_ID } from "../src/connection.ts";
 import { BALANCER_ATTEMPTS_MAX, REPLACED_MS } from "../src/connection/connector.ts";
+import { Distances } from "../src/connection/distances.ts";
 import { GREETING_MS } from "../src/connection/line.ts";
 import { FIRST_MS, RESTART_MS } from "../src/connection/standby.ts";
 import { type Client, connect } from "../src/index.ts";
@@ -28,11 +29,18 @@ class Member {
   /** How long it takes to get an answer from the leader. */
   leaderMs = 0;
   putMs = 2 * STEP_MS;
+  /** How long it takes to answer some other operations. */
+  slowMs: Record<string, number> = {};
   hasStandbys = true;
   /** Whether it answers the greetings that need the leader. */
   registersClients = true;
-  features = ["stall_detection"];
+  features: string[] = [];
   ttlMs = 10_000;
+  roundTripMs = 0.1;
+  /** How much later than that a busy client notices the end of a TCP handshake. */
+  noticedLateMs = 0;
+  measured = 0;
+  endsSessions = false;
   handshakeMs = 1;
   handshakes = 0;
   puts = 0;
@@ -81,6 +89,13 @@ function simulate(t: TestContext) {
   Date.now = () => epoch + time;
   Math.random = () => (seed = (seed * 48_271) % 0x7fffffff) / 0x7fffffff;
   t.mock.timers.enable({ apis: ["setTimeout", "setInterval"] });
+  t.mock.method(Distances.prototype, "roundTrip", async (url: string) => {
+    const member = members.find((one) => one.url === url);
+    if (!member || member.state === "down" || network.isFirewalled) return undefined;
+    member.measured++;
+    const { roundTripMs, noticedLateMs } = member;
+    return { atLeastMs: Math.max(0, roundTripMs - noticedLateMs), atMostMs: roundTripMs + noticedLateMs };
+  });
 
   globalThis.WebSocket = class {
     static OPEN = 1;
@@ -118,6 +133,7 @@ function simulate(t: TestContext) {
         const answer = typeof result === "string" ? { type: "error", error: { code: result } } : { type: "result", result };
         const deliver = () => this.onmessage?.({ data: JSON.stringify({ id, header, ...answer }) });
         if (op === "kv.put") setTimeout(deliver, member.putMs);
+        else if (op in member.slowMs) setTimeout(deliver, member.slowMs[op]);
         else if (result && member.leaderMs) setTimeout(deliver, member.leaderMs);
         else if (result) queueMicrotask(deliver);
       }
@@ -133,6 +149,7 @@ function simulate(t: TestContext) {
       if (op === "services.register") member.registered.push(params.instance);
       if (op === "kv.put") member.puts++;
       if (op === "kv.range") return undefined;
+      if (op === "leases.keepalive" && member.endsSessions) return { ttls_ms: [0] };
       if (op !== "hello") return { session: member.cluster, ttl_ms: member.ttlMs, ttls_ms: [member.ttlMs], revision: 1 };
       if (![NO_ID, member.cluster].includes(params.cluster)) return "cluster_mismatch";
       const isStandby = member.hasStandbys && params.features.includes("standby");
@@ -183,7 +200,7 @@ function simulate(t: TestContext) {
     await Promise.all([client.services.register("web", { instance: "web" }), pass(500)]);
     return client;
   };
-  const count = (what: "handshakes" | "clients") => members.map((member) => member[what]);
+  const count = (what: "handshakes" | "clients" | "measured") => members.map((member) => member[what]);
   /** Set whether members have a leader, and let their clients learn that. */
   const setLeaderless = (affected: Member[], isLeaderless: boolean) => {
     for (const member of affected) {
@@ -561,7 +578,7 @@ test("a client without a login stays at a leaderless member until another one ac
   open({ spread: "none" });
   await pass(30_000);
   assert.deepEqual([members[0].handshakes, count("clients")], [1, [1, 0, 0]]);
-  members[2].refusals = {}; // The page has got a cookie.
+  members[2].refusals = {}; // The handshake now identifies the page.
   await pass(6000);
   assert.deepEqual(count("clients"), [0, 0, 1]);
 });
@@ -602,21 +619,18 @@ test("a learned endpoint that serves another cluster moves nothing", async (t) =
   assert.deepEqual(members[1].registered, []);
 });
 
-for (const [title, fault, leavesAtMs] of [
-  ["serves", {}, 64_000],
-  ["cannot detect its own stalls", { features: [] }, 4000],
-  ["answers no renewals", { refusals: { "leases.keepalive": "" } }, 4000],
+for (const [title, fault, stays] of [
+  ["stays at a member that serves", {}, true],
+  ["leaves a member that answers no renewals", { refusals: { "leases.keepalive": "" } }, false],
 ] as const) {
-  test(`a slow call moves a session after ${leavesAtMs} ms from a member that ${title}`, async (t) => {
+  test(`a session with a slow call ${title}`, async (t) => {
     const { members: [member], pass, register } = simulate(t);
     Object.assign(member, { ttlMs: 30_000 }, fault);
     const { connection } = await register([member.url]);
     const { hello } = connection;
     connection.call("kv.range", { key: "" }, { timeoutMs: 100_000 }).catch(() => {});
-    await pass(leavesAtMs - 500);
-    assert.equal(connection.hello, hello);
-    await pass(1000);
-    assert.notEqual(connection.hello, hello);
+    await pass(stays ? 70_000 : 21_000);
+    assert.equal(connection.hello === hello, stays);
   });
 }
 
@@ -642,21 +656,69 @@ test("a subscription keeps its place at a busy member", async (t) => {
   const client = await register([member.url]);
   const { hello } = client.connection;
   client.topics.subscribe("news").catch(() => {});
-  await pass(15_000);
+  await pass(25_000);
   assert.equal(client.connection.hello, hello);
-  await pass(2000);
-  assert.notEqual(client.connection.hello, hello);
 });
 
-test("a TTL that a given session overrides is reported once", async (t) => {
+test("a client stays at a member that is only slow", async (t) => {
+  const { members, pass, open } = simulate(t);
+  for (const member of members) member.putMs = 20_000;
+  const client = open({ spread: "none" });
+  await Promise.all([client.call("kv.put", { key: "" }), pass(21_000)]);
+  assert.deepEqual(members.map(({ puts }) => puts), [1, 0, 0]);
+});
+
+test("a single lost session is replaced at once, and further ones after growing pauses", async (t) => {
+  const { members: [member], pass, register } = simulate(t);
+  await register([member.url]);
+  const opened = () => member.served.filter((op) => op === "sessions.open").length;
+  member.endsSessions = true;
+  await pass(3500);
+  assert.equal(opened(), 2);
+  await pass(60_000);
+  const before = opened();
+  await pass(100_000);
+  assert.ok(opened() - before < 15, "without pauses, there would be 30 sessions");
+});
+
+test("a new registration does not wait for the pause after repeated losses", async (t) => {
+  const { members: [member], pass, register } = simulate(t);
+  const client = await register([member.url]);
+  const count = (op: string) => member.served.filter((served) => served === op).length;
+  member.endsSessions = true;
+  await pass(60_000);
+  const renewals = count("leases.keepalive");
+  while (count("leases.keepalive") === renewals) await pass(STEP_MS);
+  await pass(STEP_MS);
+  const before = count("sessions.open");
+  const registering = client.services.register("api");
+  await pass(STEP_MS);
+  assert.equal(count("sessions.open"), before + 1);
+  await Promise.all([registering, pass(500)]);
+});
+
+test("a session that opens slowly is renewed before it is used, and stays at its slow member", async (t) => {
+  const { members, pass, register } = simulate(t);
+  const client = await register([members[0].url]);
+  const { hello } = client.connection;
+  members[0].slowMs = { "sessions.open": 12_000 };
+  const [session] = await Promise.all([client.sessions.open(), pass(12_500)]);
+  members[0].slowMs = { "leases.keepalive": 2000 };
+  await pass(7000);
+  members[0].slowMs = { "leases.keepalive": 5000 };
+  await pass(30_000);
+  assert.deepEqual([session.alive, client.connection.hello === hello], [true, true]);
+});
+
+test("a TTL that differs from that of the given session is refused", async (t) => {
   const { urls, pass, register } = simulate(t);
   const client = await register(urls);
-  const { mock } = t.mock.method(process, "emitWarning", () => {});
   const [session] = await Promise.all([client.sessions.open(), pass(100)]);
-  for (const [ttlMs, warnings] of [[undefined, 0], [session.ttlMs, 0], [3000, 1], [4000, 1]]) {
+  for (const ttlMs of [undefined, session.ttlMs]) {
     await Promise.all([client.locks.request("lock", { session, ttlMs }, () => {}), pass(100)]);
-    assert.equal(mock.callCount(), warnings);
   }
+  const refusal = { code: "invalid_request", details: { field: "ttlMs" } };
+  await assert.rejects(client.locks.request("lock", { session, ttlMs: 3000 }, () => {}), refusal);
 });
 
 test("a blocked event loop does not use up the timeout of connecting, and is named if it lasts", async (t) => {
@@ -842,4 +904,54 @@ test("a call causes at most one early move, so that a slow download does not sta
   await pass(2000);
   assert.equal(client.hello, hello);
   assert.deepEqual(members.map(({ handshakes }) => handshakes), before);
+});
+
+test("clients move to the member in their zone, and fail over from it without a handshake", async (t) => {
+  const { members, pass, fleet, count } = simulate(t);
+  members[1].roundTripMs = members[2].roundTripMs = 2;
+  const clients = fleet(20);
+  await pass(FIRST_MS[0] - STEP_MS);
+  assert.deepEqual(count("measured"), [0, 0, 0]);
+  await pass(SETTLED_MS);
+  assert.deepEqual(count("clients"), [20, 0, 0]);
+  for (const member of members) member.handshakeMs = 60_000;
+  members[0].kill();
+  await pass(1000);
+  assert.ok(clients.every(({ state }) => state === "connected"));
+  assert.ok(members[1].clients && members[2].clients);
+});
+
+test("clients share members that are about equally near, and stay there", async (t) => {
+  const { members, pass, fleet, count } = simulate(t);
+  [members[1].roundTripMs, members[2].roundTripMs] = [0.5, 0.3];
+  fleet(20);
+  const placed = await pass(500).then(() => count("clients"));
+  members[0].noticedLateMs = 30;
+  await pass(3 * RESTART_MS);
+  assert.deepEqual(count("clients"), placed);
+  assert.equal(count("handshakes").reduce((a, b) => a + b), 2 * 20);
+});
+
+for (const cause of ["down", "congested", "noticed late"]) {
+  test(`a near member that was ${cause} during the measurement is measured again`, async (t) => {
+    const { members, pass, fleet, count } = simulate(t);
+    const [near] = members;
+    members[1].roundTripMs = members[2].roundTripMs = 2;
+    if (cause === "down") near.kill();
+    else near[cause === "congested" ? "roundTripMs" : "noticedLateMs"] = 30;
+    fleet(10);
+    await pass(SETTLED_MS);
+    assert.ok(near.clients < 10);
+    Object.assign(near, { state: "up", roundTripMs: 0.1, noticedLateMs: 0 });
+    await pass(2 * RESTART_MS);
+    assert.deepEqual(count("clients"), [10, 0, 0]);
+  });
+}
+
+test("a client that does not spread measures nothing, and stays at a far member", async (t) => {
+  const { members, pass, fleet, count } = simulate(t);
+  members[0].roundTripMs = 20;
+  fleet(3, { spread: "none" });
+  await pass(SETTLED_MS);
+  assert.deepEqual([count("clients"), count("measured")], [[3, 0, 0], [0, 0, 0]]);
 });

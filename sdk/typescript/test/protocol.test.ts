@@ -300,22 +300,10 @@ test("a stream of large messages pauses until they have been read", async (t) =>
   assert.deepEqual((await next("topics.subscribe")).params.after, { t: 16 });
 });
 
-test("saved positions have the progress up to the first unread message", async (t) => {
-  const { next } = scripted(t);
-  const opening = (await open(t, { endpoints: A })).topics.subscribe("t", { after: { t: 1, "progress of t": 4 } });
-  const request = await next("topics.subscribe");
-  assert.deepEqual([request.params.after, request.params.seen_revision], [{ t: 1, "progress of t": 4 }, 0]);
-  request.answer(null);
-  request.item({ type: "ready", revision: 5, clock_ms: 1 });
-  const stream = await opening;
-  assert.deepEqual(stream.positions, { t: 1, "progress of t": 4 });
-  const messages = [{ topic: "t", sequence: 2, revision: 7, payload: "", headers: {} }];
-  request.item({ type: "messages", revision: 7, messages });
-  request.item({ type: "messages", revision: 9, messages: [] });
-  await until(() => stream.positions["progress of t"] !== 4);
-  assert.deepEqual(stream.positions, { t: 1, "progress of t": 6 });
-  await stream.next();
-  assert.deepEqual(stream.positions, { t: 2, "progress of t": 9 });
+test("a program without a type check cannot save undefined as its positions", async (t) => {
+  const { stream } = await subscribed(t, 256);
+  assert.throws(() => Reflect.get(stream, "positions"), CoordinatorError);
+  assert.ok(!Object.hasOwn({ ...stream }, "positions"));
 });
 
 test("a subscription lists no more topics than it has positions", async (t) => {
@@ -339,7 +327,7 @@ test("a subscription lists no more topics than it has positions", async (t) => {
 
 test("a subscription drops the positions of deleted topics, and then resumes by revision", async (t) => {
   const { next } = scripted(t);
-  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: { given: 7, gone: 3 } });
+  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { start: "earliest", after: { given: 7, gone: 3 } });
   const request = await next("topics.subscribe");
   request.answer(null);
   request.item({ type: "ready", revision: 1, clock_ms: 1 });
@@ -361,7 +349,7 @@ test("a subscription drops the positions of deleted topics, and then resumes by 
 test("a subscription resumes with no more positions than a visitor may send", async (t) => {
   const { next } = scripted(t);
   const given = Object.fromEntries(Array.from({ length: 8191 }, (_, count) => [`t${count}`, 1]));
-  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: given });
+  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { start: "earliest", after: given });
   const request = await next("topics.subscribe");
   request.answer(null);
   request.item({ type: "ready", revision: 1, clock_ms: 1 });

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { login, unique, url } from "./support.ts";
 
-/** Run `setUp`, then import the client and take a lock with an unknown option. */
+/** Run `setUp`, then import the client, take a lock and emit a warning. */
 function lockAfter(setUp: string) {
   const program = `
     const options = ${JSON.stringify({ endpoints: url, ...login })};
@@ -14,7 +14,8 @@ function lockAfter(setUp: string) {
     ${setUp};
     const { connect } = await import(${JSON.stringify(import.meta.resolve("../src/index.ts"))});
     const client = await connect(options);
-    await client.locks.request("${unique()}", { misspelled: 1 }, () => console.log("held"));
+    await client.locks.request("${unique()}", () => console.log("held"));
+    (await import(${JSON.stringify(import.meta.resolve("../src/platform.ts"))})).warn("a test warning");
     await client.close();
   `;
   return promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
@@ -31,7 +32,7 @@ for (const [title, setUp] of Object.entries(RUNTIMES)) {
   test(`the client works and warns where ${title}`, async () => {
     const { stdout, stderr } = await lockAfter(setUp);
     assert.equal(stdout, "held\n");
-    assert.match(stderr, /misspelled/);
+    assert.match(stderr, /a test warning/);
   });
 }
 

@@ -13,7 +13,7 @@ test("a watch follows the instances that take traffic", async (t) => {
   const [{ services }, service] = [await open(t), unique()];
   const watch = await services.watch(service, { tags: ["blue"] });
   await services.register(service, { instance: "other" });
-  const registration = await services.register(service, { instance: "a", port: 80, tags: ["blue"] });
+  const registration = await services.register(service, { instance: "a", address: "127.0.0.1", port: 80, tags: ["blue"] });
   assert.deepEqual(ids(await services.discover(service, { tags: ["blue"] })), ["a"]);
   await registration.setStatus("draining", "deploy");
   assert.deepEqual(ids(await services.discover(service)), ["other"]);
@@ -55,7 +55,7 @@ test("after an outage a registration comes back, unless another process has its 
   const kept = await client.services.register(service, { instance: "kept", ttlMs: 1000 });
   const replaced = await client.services.register(service, { instance: "replaced", ttlMs: 1000 });
   proxy.cut("down");
-  await direct.services.register(service, { instance: "replaced", port: 2 });
+  await direct.services.register(service, { instance: "replaced", address: "127.0.0.1", port: 2 });
   await until(() => !kept.registered);
   proxy.cut();
   await Promise.all([until(() => kept.registered), aborted(replaced.signal)]);

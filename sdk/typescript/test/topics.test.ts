@@ -56,16 +56,6 @@ test("a gap is an error, unless it is handled", async (t) => {
   assert.deepEqual(gaps, [{ topic, afterSequence: 1, firstSequence: 4 }]);
 });
 
-test("saved positions continue with the first unread message", async (t) => {
-  const [{ topics }, topic] = [await open(t), unique()];
-  for (const payload of "abc") await topics.publish(topic, payload);
-  const first = await topics.subscribe(topic, { start: "earliest" });
-  await first.next();
-  first.close();
-  assert.deepEqual(first.positions, { [topic]: 1 });
-  assert.deepEqual(payloads(await take(await topics.subscribe(topic, { after: first.positions }), 2)), ["b", "c"]);
-});
-
 test("restarts from a checkpoint give the messages of an uninterrupted subscription", async (t) => {
   const [{ topics, connection }, other] = [await open(t), await open(t)];
   let seed = 1;
@@ -98,20 +88,23 @@ test("an unusable checkpoint is refused", async (t) => {
   const [{ topics }, topic] = [await open(t), unique()];
   const { checkpoint } = await topics.subscribe(topic);
   assert.match(checkpoint.cluster, /^[\da-f]{16}$/); // As the Python SDK writes it.
-  const changes = [{ cluster: "1" }, { pattern: "a" }, { headers: { a: "b" } }, { revision: -1 }, { position: 1e9 }];
+  const changes = [{ cluster: "1" }, { pattern: "a" }, { headers: { a: "b" } }, { revision: -1 }, { position: 2 ** 52 }];
   for (const change of changes) {
     const refusal = { code: "invalid_request", details: { field: "checkpoint" } };
     await assert.rejects(topics.subscribe(topic, { checkpoint: { ...checkpoint, ...change } }), refusal);
   }
 });
 
-test("positions that can skip a quiet topic, or are too large, cause one warning each", async (t) => {
+test("a subscription that would skip messages or match nothing is refused", async (t) => {
   const [{ topics }, root] = [await open(t), unique()];
-  const { mock } = t.mock.method(process, "emitWarning", () => {});
-  const after = Object.fromEntries(Array.from({ length: 8200 }, (_, index) => [`${root}.${index}`, 0]));
-  const large = await topics.subscribe(`${root}.>`, { start: "earliest", after });
-  assert.equal(mock.callCount(), 0);
-  assert.deepEqual(large.positions, large.positions);
-  for (let run = 0; run < 2; run++) await topics.subscribe(`${root}.>`, { after: {} });
-  assert.equal(mock.callCount(), 2);
+  const after = { [`${root}.busy`]: 1 };
+  for (const pattern of [`${root}.>`, `${root}.quiet`]) {
+    await assert.rejects(topics.subscribe(pattern, { after }), { code: "invalid_request", details: { field: "after" } });
+  }
+  for (const pattern of [`${root}.#`, `${root}/+/a`]) {
+    await assert.rejects(topics.subscribe(pattern), { code: "invalid_request", details: { field: "pattern" } });
+  }
+  for (const topic of ["busy", "quiet"]) await topics.publish(`${root}.${topic}`, topic);
+  const saved = { ...after, [`progress of ${root}.>`]: 1 };
+  assert.deepEqual(payloads(await take(await topics.subscribe(`${root}.>`, { start: "earliest", after: saved }), 1)), ["quiet"]);
 });

@@ -11,7 +11,7 @@ const RECHECK_MAX_MS = 60_000;
 const PATIENCE_MIN_MS = 1000;
 const PATIENCE_MAX_MS = 10_000;
 
-/** Without any of these, a browser's cookie or certificate identifies the user. */
+/** Without any of these, a client certificate identifies the user. */
 export interface Credentials {
   /**
    * A token or an API key, or a function that returns a fresh one; it is called before the last expires.

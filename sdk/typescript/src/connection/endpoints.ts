@@ -10,11 +10,15 @@ function normalize(endpoint: string): string | undefined {
   return url.origin + url.pathname.replace(/(\/v1\/ws)?\/*$/, "");
 }
 
+const isSecure = (url: string) => url.startsWith("https:");
+
 /** The endpoints that were given and those learned from the cluster, tried in turn. */
 export class Endpoints {
   all: readonly string[];
   current: string;
   readonly given: readonly string[];
+  /** The cluster that has announced the learned endpoints. */
+  #cluster = "";
 
   constructor(endpoints: string | URL | readonly (string | URL)[]) {
     const list = typeof endpoints === "string" ? endpoints.split(",").filter((part) => part.trim()) : (endpoints ?? []);
@@ -30,11 +34,16 @@ export class Endpoints {
   }
 
   /** Replace the learned endpoints. A client that was given only TLS endpoints learns no others. */
-  learn(endpoints: readonly string[]): void {
-    const isSecure = (url: string) => url.startsWith("https:");
+  learn(endpoints: readonly string[], cluster: string): void {
     const learned = endpoints.flatMap((endpoint) => normalize(endpoint) ?? []);
     const allowed = this.given.every(isSecure) ? learned.filter(isSecure) : learned;
     if (allowed.length) this.all = [...new Set([...this.given, ...allowed])];
+    this.#cluster = cluster;
+  }
+
+  /** Return the cluster that an endpoint must show before it gets a credential. A learned URL may lead elsewhere from here. */
+  clusterToCheck(endpoint: string): string | undefined {
+    return isSecure(endpoint) || this.given.includes(endpoint) ? undefined : this.#cluster;
   }
 
   /** Whether an endpoint may be a load balancer: it was given alone or in a pair, so not as a list of members. */

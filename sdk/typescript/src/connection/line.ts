@@ -16,7 +16,7 @@ interface Waiter {
 
 export class Line {
   readonly endpoint: string;
-  /** Resolves when the handshake is done, and rejects if the line is closed first. */
+  /** Resolves when the handshake and any check of the cluster are done, and rejects if the line is closed first. */
   readonly opened: Promise<void>;
   socket: Socket | undefined;
   /** Whether the handshake is done. */
@@ -32,15 +32,20 @@ export class Line {
   /** By request id; the handshake has the id 0. */
   readonly #waiters = new Map<number, Waiter>();
   readonly #timers = new Set<Timer>();
+  /** Undefined once the endpoint is trusted. */
+  #expectedCluster: string | undefined;
 
-  constructor(endpoint: string, takeId: () => number, createWebSocket?: WebSocketFactory) {
+  /** With `cluster`, the line opens only after the endpoint has shown that it belongs to that cluster. */
+  constructor(endpoint: string, takeId: () => number, createWebSocket?: WebSocketFactory, cluster?: string) {
     this.endpoint = endpoint;
     this.#takeId = takeId;
+    this.#expectedCluster = cluster;
     this.opened = new Promise((resolve, reject) => {
       this.#waiters.set(0, { resolve, reject });
       try {
         this.socket = new Socket(endpoint, createWebSocket, {
-          opened: resolve,
+          // Every member refuses this greeting at once. It names no cluster, so the answer cannot be an echo.
+          opened: () => (cluster === undefined ? resolve() : void this.ask("hello", { version: 0 }).catch(ignore)),
           received: (message) => this.#receive(message),
           closed: (reason) => this.fail(lost(`${endpoint}: ${reason}`)),
         });
@@ -93,7 +98,18 @@ export class Line {
     for (const { reject } of this.#waiters.values()) reject(error);
   }
 
+  #checkCluster(cluster: string): void {
+    if (/^0+$/.test(cluster)) return this.fail(lost(`${this.endpoint} has not joined a cluster yet`));
+    if (cluster !== this.#expectedCluster) {
+      const message = `${this.endpoint} belongs to cluster ${cluster}, but this client belongs to ${this.#expectedCluster}`;
+      return this.fail(new CoordinatorError("cluster_mismatch", message, { cluster }));
+    }
+    this.#expectedCluster = undefined;
+    this.#waiters.get(0)?.resolve(undefined as never);
+  }
+
   #receive(message: ServerMessage): void {
+    if (this.#expectedCluster !== undefined) return this.#checkCluster(message.header.cluster);
     this.header = message.header;
     this.onMessage(message);
     if (message.type !== "result" && message.type !== "error") return;

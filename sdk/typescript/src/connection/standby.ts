@@ -7,12 +7,13 @@
  *
  * Each client ranks its endpoints at random, starts with the best, and keeps the standby at the best one that it is
  * not using. If that ranks above the current endpoint, the client moves there, so a restarted member gets its
- * clients back.
+ * clients back. Before its first standby, it puts the endpoints of other zones last.
  */
 
 import { hasCode, ignore } from "../errors.ts";
 import { hasOrigin } from "../platform.ts";
 import { backoff, now } from "../time.ts";
+import { Distances } from "./distances.ts";
 import type { Endpoints } from "./endpoints.ts";
 import type { Line } from "./line.ts";
 import type { Result } from "./messages.ts";
@@ -50,7 +51,7 @@ interface Host {
   cluster(): string;
   /** The cached token. Nothing else is presented, so that a standby never causes a failed login. */
   token(): string | undefined;
-  /** Whether the client has a token or a password. A cookie or a certificate is part of every handshake. */
+  /** Whether the client has a token or a password. A certificate is part of every handshake. */
   canLogIn(): boolean;
   /** Whether the client can change its member without losing an item of a stream. */
   mayMove(): boolean;
@@ -75,8 +76,9 @@ export class Standby {
   #hello: Result<"hello"> | undefined;
   /** The endpoints that lead to the current member, or to one without standbys. */
   #unsuitable = new Set<string | undefined>();
-  /** Lower is better. Only the endpoints over which the client spreads rank below 1. */
+  /** The random part of each rank. Only the endpoints over which the client spreads draw less than 1. */
   #ranks = new Map<string, number>();
+  readonly #distances = new Distances();
   readonly #firstAt = now() + between(FIRST_MS);
   /** When the standby is next looked after; infinite while that is in progress. */
   #dueAt = Infinity;
@@ -203,10 +205,15 @@ export class Standby {
     this.#search.clear();
   }
 
+  /** The endpoints to which the client may move while its connection works. */
+  get #homes(): readonly string[] {
+    return { given: this.#endpoints.given, all: this.#endpoints.all, none: [] }[this.#spread];
+  }
+
   /** Return all endpoints, the best first. Those to which the client does not spread come last. */
   #ranking(): string[] {
     const { all, given } = this.#endpoints;
-    const homes: readonly string[] = { given, all, none: [] }[this.#spread];
+    const homes = this.#homes;
     const draw = (one: string) => (homes.includes(one) ? Math.random() : given.includes(one) ? 1 : 2 + Math.random());
     this.#ranks = new Map(all.map((endpoint) => [endpoint, this.#ranks.get(endpoint) ?? draw(endpoint)]));
     return all.toSorted((a, b) => this.#rank(a) - this.#rank(b));
@@ -224,13 +231,17 @@ export class Standby {
     return this.#ranking().filter((one) => this.#usable.includes(one) && !same.includes(one));
   }
 
+  /** Lower is better. A home that is not far ranks below 0. */
   #rank(endpoint: string): number {
-    return this.#ranks.get(endpoint) ?? 1;
+    const drawn = this.#ranks.get(endpoint) ?? 1;
+    return drawn < 1 && !this.#distances.isFar(endpoint) ? drawn - 1 : drawn;
   }
 
   async #maintain(): Promise<void> {
     const [hello, { given, current }] = [this.#hello, this.#endpoints];
     this.#dueAt = Infinity;
+    await this.#distances.measure(this.#homes, () => hello === this.#hello);
+    if (hello !== this.#hello) return;
     const own = hello?.endpoints[0]; // The member lists its own URL first.
     // Each pass asks again: members get upgraded, and a load balancer may choose another.
     this.#unsuitable = new Set([current, own && given.includes(own) ? undefined : own]);

@@ -243,6 +243,7 @@ export interface ClusterStatusResult {
   errors: number;
   timed_writes: number;
   timed_write_us: number;
+  origin: number;
 }
 
 export type ClusterWatch = Record<string, never>;
@@ -1525,7 +1526,6 @@ export interface LockWaiter {
 export interface Login {
   user: string;
   password: string;
-  cookie?: boolean;
 }
 
 export interface LoginResult {
@@ -1612,6 +1612,7 @@ export interface MessageSettle {
   back?: GivenBack[];
   extend?: number[] | null;
   at_once?: number[];
+  together?: number[];
 }
 
 export interface MessageTake {
@@ -1644,6 +1645,7 @@ export interface MessagesTaken {
   has_more: boolean;
   ack_within_ms: number;
   is_alone: boolean;
+  is_timed: boolean | null;
 }
 
 export interface NameSearch {
@@ -2547,11 +2549,13 @@ export interface TopicCreate {
   retention?: RetentionParams | null;
   keep?: string[];
   reset?: string[];
+  if_created_ms?: number | null;
 }
 
 export interface TopicDelete {
   namespace?: string;
   topic: string;
+  if_created_ms?: number | null;
 }
 
 export interface TopicDrain {
