@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_to_bytes
 
@@ -16,11 +17,12 @@ from coordinator import __version__
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.http import heartbeats
-from coordinator.api.http.description import Description
+from coordinator.api.http.description import Description, write_openapi
 from coordinator.api.http.errors import answer_error
+from coordinator.api.http.headers import age_header
 from coordinator.api.http.list_cache import ListCache
 from coordinator.api.http.models import invalid_field
-from coordinator.api.http.routes import age, router_of
+from coordinator.api.http.routes import router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits, limits_of
@@ -66,7 +68,7 @@ from coordinator.server.http.head import without_body
 from coordinator.server.http.pages import MANUAL, Pages, manual_folder, page_folder
 from coordinator.server.http.shortcut import Shortcut
 from coordinator.server.serving import Serving
-from coordinator.server.websocket.description import AsyncDescription
+from coordinator.server.websocket.description import write_asyncapi
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, NotFound
 from coordinator_sdk.protocol.frames import WEBSOCKET_PATH
 
@@ -169,9 +171,9 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
         health.router,
     ):
         app.router.routes.extend(router.routes)  # `include_router` would rebuild each route
-    description = Description(app.routes, node.turns)
+    description = Description(partial(write_openapi, app.routes, node.turns))
     app.add_route("/openapi.json", description.answer, include_in_schema=False)
-    socket_description = AsyncDescription(app.state.serving.params, node.turns)
+    socket_description = Description(partial(write_asyncapi, serving.params, node.turns))
     app.add_route("/asyncapi.json", socket_description.answer, include_in_schema=False)
     app.add_exception_handler(CoordinatorError, _on_api_error)
     app.add_exception_handler(RequestValidationError, _on_validation_error)
@@ -224,7 +226,7 @@ async def _on_api_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, CoordinatorError)
     drop_tracebacks(error)
     answer = answer_error(error)
-    answer.headers.update(age(request))
+    answer.headers.update(age_header(request.app.state.node))
     return answer
 
 

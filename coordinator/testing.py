@@ -110,6 +110,9 @@ class _CuttableDialler(Dialler):
 class _CuttableNetwork(StreamNetwork):
     """The network between members, in which a test can cut links."""
 
+    redial_s = 0.0
+    """An embedded cluster lists all its members, so no other member can call."""
+
     def __init__(self, config: Config) -> None:
         credentials = peer_credentials(config)
         super().__init__(
@@ -152,8 +155,10 @@ class _TestEnvironment(SystemEnvironment):
 
     def open_network(self, config: Config) -> PeerNetwork:
         """Create the network between members, without starting it."""
-        self.network = _CuttableNetwork(config)
-        return self.network
+        network = _CuttableNetwork(config)
+        if not hasattr(self, "network"):  # A later one only serves the first start.
+            self.network = network
+        return network
 
 
 class _TestedNode(Node):

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import functools
 import ipaddress
 import logging
 import socket
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
+
+from coordinator_sdk.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -61,6 +65,17 @@ def _is_assigned(address: str) -> bool:
     return address in _sources(address)
 
 
+@functools.lru_cache(maxsize=1)
+def _spans_hosts(urls: tuple[str, ...]) -> bool:
+    addresses = set()
+    for url in urls:
+        with contextlib.suppress(OSError, UnicodeError):
+            addresses.add(str(socket.getaddrinfo(urlsplit(url).hostname, 1)[0][4][0]))
+    routable = [address for address in addresses if not is_private_to_host(address)]
+    # A single foreign address may be this host's own, behind NAT or in a container.
+    return len(routable) > 1 and not all(map(_is_assigned, routable))
+
+
 class HostAddress:
     """The advertised address: the one that was given, or else one that follows the host's network.
 
@@ -75,6 +90,15 @@ class HostAddress:
     def __init__(self, value: str, endpoints: tuple[str, ...] = ()) -> None:
         self.value = value
         self._endpoints = endpoints
+
+    async def check(self, members: tuple[str, ...]) -> None:
+        """Refuse a detected loopback address if the members' URLs lead to several hosts."""
+        is_suspect = self._endpoints and is_private_to_host(self.value)
+        if is_suspect and await asyncio.to_thread(_spans_hosts, members):
+            raise InvalidRequest(
+                f"the cluster has other hosts, which cannot reach {self.value}: "
+                "start the agent with --advertise"
+            )
 
     async def follow(self, on_change: Callable[[], None]) -> None:
         """Warn about an unusable address, and replace a detected one, until cancelled."""

@@ -13,7 +13,15 @@ from msgspec.structs import replace
 from coordinator.agent.errors import Refusal, unsupported
 from coordinator.agent.fields import Fields, is_blank
 from coordinator.domains.services.registration_rules import METADATA_VALUE_BYTES_MAX
-from coordinator_sdk.protocol.services import CRITICAL, GRPC, HTTP, PASSING, TCP, WARNING
+from coordinator_sdk.protocol.services import (
+    CRITICAL,
+    GRPC,
+    HTTP,
+    PASSING,
+    TCP,
+    WARNING,
+    is_wildcard,
+)
 
 TTL: Final = "ttl"
 SEVERITY: Final = {PASSING: 0, WARNING: 1, CRITICAL: 2}
@@ -126,7 +134,7 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
         checks=checks,
         tagged_addresses=_parse_tagged_addresses(fields.take("TaggedAddresses", object, {})),
     )
-    if service.address in ("0.0.0.0", "::", "[::]"):
+    if is_wildcard(service.address):
         raise Refusal(
             "Address: must not be a wildcard address; omit it to use the advertised address"
         )

@@ -18,7 +18,7 @@ REFUSED_PAUSE_SECONDS_MAX: Final = 15.0
 
 
 class CannotStart(Exception):
-    """The data directory, a definition file or a port can't be used."""
+    """The data directory, a definition file, a port or the node name can't be used."""
 
 
 class Refusal(Exception):
@@ -43,6 +43,10 @@ class ServiceRefusal(Refusal):
     def __init__(self, id: str, message: str, status: int = 400) -> None:
         super().__init__(message, status)
         self.id = id
+
+
+class NameTaken(ServiceRefusal):
+    """Another agent has the node name. It may be a predecessor, so the change is kept."""
 
 
 def unsupported(what: str, status: int = 400) -> Refusal:

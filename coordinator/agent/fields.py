@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import re
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
 from coordinator.agent.errors import Refusal, unsupported
+from coordinator.durations import parse_seconds
 
 T = TypeVar("T")
-
-_UNITS: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_TERM: Final = r"([0-9]{1,19}(?:\.[0-9]{0,19})?|\.[0-9]{1,19})(ns|us|µs|ms|s|m|h)"
 
 
 def parse_duration(text: str, name: str) -> float:
@@ -21,9 +18,10 @@ def parse_duration(text: str, name: str) -> float:
     Raises:
         Refusal: It is malformed or negative.
     """
-    if text != "0" and not re.fullmatch(f"(?:{_TERM}){{1,8}}", text):
-        raise Refusal(f"{name}: expected a duration such as 10s or 1m30s, got {text[:50]!r}")
-    return sum(float(number) * _UNITS[unit] for number, unit in re.findall(_TERM, text))
+    try:
+        return parse_seconds(text)
+    except ValueError:
+        raise Refusal(f"{name}: expected a duration such as 10s, got {text[:50]!r}") from None
 
 
 def is_blank(value: object) -> bool:

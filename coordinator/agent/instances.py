@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 NODE: Final = f"{RESERVED_META}node"
 NODE_ADDRESS: Final = f"{RESERVED_META}address"
+NODE_PORT: Final = f"{RESERVED_META}port"
 WARNING_WEIGHT: Final = f"{RESERVED_META}warning-weight"
 TAGGED_ADDRESSES: Final = f"{RESERVED_META}tagged-addresses"
 

@@ -17,7 +17,6 @@ from coordinator.agent.http.agent_routes import AgentRoutes
 from coordinator.agent.http.application import Application
 from coordinator.agent.http.catalog_routes import CatalogRoutes
 from coordinator.agent.http.key_routes import KeyRoutes
-from coordinator.agent.http.reload_route import reload_route
 from coordinator.agent.http.rendering import Renderer
 from coordinator.agent.http.server import HttpServer, listen
 from coordinator.agent.keys import Keys
@@ -63,7 +62,7 @@ async def run(settings: Settings, commands: Commands, on_ready: Callable[[], Non
     """Run an agent until it is told to stop or to leave.
 
     Raises:
-        CannotStart: The data directory, a definition file or a port can't be used.
+        CannotStart: The data directory, a definition file, a port or the node name can't be used.
         InvalidRequest: An endpoint or a credential is invalid.
     """
     with (
@@ -89,9 +88,8 @@ class _Agent:
         renderer = Renderer(settings, registry)
         routes = [
             *CatalogRoutes(settings, cluster, catalog, self._waiters, renderer, view).routes(),
-            *AgentRoutes(settings, registry, self._publisher, renderer).routes(),
+            *AgentRoutes(settings, registry, self._publisher, renderer, self._reloader).routes(),
             *KeyRoutes(cluster, self._keys, self._waiters).routes(),
-            reload_route(self._reloader),
         ]
         self._server = HttpServer(Application(routes, settings.datacenter))
         self._saved_index = 0
@@ -134,6 +132,8 @@ class _Agent:
                 await serving
                 for task in (*background, *exits):
                     task.cancel()
+        except* CannotStart as errors:
+            raise errors.exceptions[0] from None
         finally:
             self._keys.close()
             self._registry.stop()

@@ -5,18 +5,38 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from coordinator.agent.address import is_private_to_host
 from coordinator.agent.definitions import ServiceDefinition
-from coordinator.agent.errors import Refusal, ServiceRefusal, is_outage, refusal_of, retry_pause
-from coordinator.agent.instances import NODE, registration_of
+from coordinator.agent.errors import (
+    CannotStart,
+    NameTaken,
+    Refusal,
+    ServiceRefusal,
+    is_outage,
+    refusal_of,
+    retry_pause,
+)
+from coordinator.agent.instances import NODE, NODE_PORT, id_of, node_address_of, registration_of
+from coordinator.api.item_limits import METADATA_MAX
 from coordinator_sdk import _internal
-from coordinator_sdk.errors import CoordinatorError, NotFound, NotHeld, SessionNotFound
+from coordinator_sdk.errors import (
+    CoordinatorError,
+    InvalidRequest,
+    NotFound,
+    NotHeld,
+    PermissionDenied,
+    SessionNotFound,
+)
 from coordinator_sdk.protocol.kv import LeaseKeepAlive
 from coordinator_sdk.protocol.services import (
     MAINTENANCE,
+    PASSING,
+    WARNING,
+    Instance,
     ServiceDeregister,
     ServiceSetStatus,
 )
@@ -100,6 +120,10 @@ class Publisher:
         self._moves: list[asyncio.Future[None]] = []
         self._revision = 0
         """The revision of the last write."""
+        self._waiting_since: dict[str, float] = {}
+        """For each service that waits for a namesake's instances to expire, when that began."""
+        self._connecting_until = 0.0
+        """Until then, requests wait for the first connection, which may reveal a refusal."""
         self._wakeup = asyncio.Event()
         self._progress = asyncio.Event()
         registry.on_change = self._on_local_change
@@ -113,12 +137,16 @@ class Publisher:
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SETTLE_SECONDS):
-                while self._cluster.is_live and id in self._pending and id not in self._refusals:
+                while id in self._pending and id not in self._refusals:
+                    if not self._cluster.is_live and time.monotonic() >= self._connecting_until:
+                        break
                     await self._progress.wait()
                 if self._cluster.is_live:
                     await self._catalog.reached(self._revision)
         error = self._refusals.get(id) or self._cluster.problem
         if error is not None and not is_outage(error):
+            if "namesake" in error.details:
+                raise NameTaken(id, f"not published yet: {error}", 503)
             refusal = refusal_of(error)
             raise ServiceRefusal(id, str(refusal), refusal.status)
 
@@ -158,7 +186,12 @@ class Publisher:
         return self._moves[-1]
 
     async def run(self) -> None:
-        """Write changes until cancelled."""
+        """Write changes until cancelled.
+
+        Raises:
+            CannotStart: Another agent keeps the node name.
+        """
+        self._connecting_until = time.monotonic() + SETTLE_SECONDS
         refused_rounds = 0
         while True:
             self._wakeup.clear()
@@ -168,6 +201,7 @@ class Publisher:
                 outages = sum(await asyncio.gather(*map(self._attempt, batch)))
                 self._progress.set()
                 self._progress = asyncio.Event()
+            self._check_namesake(had_outage=bool(outages))
             if not self._has_untried_changes:
                 while self._moves:
                     self._moves.pop().set_result(None)
@@ -177,6 +211,23 @@ class Publisher:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause if self._pending else None):
                     await self._wakeup.wait()
+
+    def _check_namesake(self, *, had_outage: bool) -> None:
+        """Give up if a namesake outlasts a predecessor's session, which an outage prolongs."""
+        now = time.monotonic()
+        self._waiting_since = {
+            id: self._waiting_since.get(id, now)
+            for id, error in self._refusals.items()
+            if "namesake" in error.details and not had_outage
+        }
+        for id, since in self._waiting_since.items():
+            # An exit would also end the services that this agent has published.
+            if now > since + 2 * self._settings.session_ttl and not self._has_published:
+                raise CannotStart(f"the service {id!r} cannot be published: {self._refusals[id]}")
+
+    @property
+    def _has_published(self) -> bool:
+        return any(written.definition is not None for written in self._written.values())
 
     @property
     def _has_untried_changes(self) -> bool:
@@ -221,7 +272,7 @@ class Publisher:
             self._find_missing(id)
         if self._cluster.is_live and not self._has_swept:
             self._withdraw_leftovers()
-        if keys is None and self._pending:  # The cluster is reachable again.
+        if (keys is None or ids) and self._pending:  # The cluster is back, or a namesake is gone.
             self._wakeup.set()
 
     def _find_missing(self, id: str) -> None:
@@ -268,9 +319,36 @@ class Publisher:
         for instance in self._catalog.listed.values():
             node, _, id = instance.instance.partition(":")
             is_own = node == instance.metadata.get(NODE) == self._settings.node
-            if is_own and id not in self._registry.services and id not in self._written:
+            is_known = id in self._registry.services or id in self._written
+            if is_own and not is_known and not self._is_from_namesake(instance):
                 self._written[id] = _Written(instance.service, {instance.session})
                 self._mark(id)
+
+    def _is_from_namesake(self, instance: Instance) -> bool:
+        """Return whether an instance has this node name, but another agent's address or port."""
+        written = self._written.get(id_of(instance))
+        is_written = written is not None and instance.session in written.sessions
+        if is_written or instance.metadata.get(NODE) != self._settings.node:
+            return False
+        port = str(self._settings.port)
+        origin = node_address_of(instance), instance.metadata.get(NODE_PORT, port)
+        return origin != (self._settings.advertise.value, port)
+
+    def _listed_session(self, key: InstanceKey) -> int:
+        """Return the session of an instance; 0 if it is not listed, or is another agent's."""
+        listed = self._catalog.listed.get(key)
+        return listed.session if listed and not self._is_from_namesake(listed) else 0
+
+    def _refuse_shared_name(self, key: InstanceKey) -> None:
+        """Refuse to register while another agent has the node name, unless the instance is ours."""
+        listed = self._catalog.listed
+        rivals = [listed[key]] if key in listed else listed.values()
+        if other := next(filter(self._is_from_namesake, rivals), None):
+            raise InvalidRequest(
+                f"an agent at {node_address_of(other)} has the node name {self._settings.node!r}: "
+                "give each agent its own --node, or wait for --session-ttl if that one has stopped",
+                namesake=other.instance,
+            )
 
     def _instance(self, id: str) -> str:
         return f"{self._settings.node}:{id}"
@@ -310,7 +388,13 @@ class Publisher:
         if written and (service is None or service.definition.name != written.name):
             await self._withdraw(id, written)
         if service is not None:
-            await self._publish(service)
+            try:
+                await self._publish(service)
+            except PermissionDenied:
+                # It would stay in traffic, and its owner needs no permission to remove it.
+                if service.status()[0] not in (PASSING, WARNING):
+                    await self._withdraw(id, self._written[id])
+                raise
 
     async def _withdraw(self, id: str, written: _Written) -> None:
         key = written.name, self._instance(id)
@@ -328,9 +412,16 @@ class Publisher:
         definition, namespace = service.definition, self._settings.namespace
         key = definition.name, self._instance(definition.id)
         written = self._written.setdefault(definition.id, _Written(definition.name, set()))
-        if key in self._catalog.listed:  # The instance may still have the last run's session.
-            written.sessions.add(self._catalog.listed[key].session)
+        if former_session := self._listed_session(key):  # It may still be the last run's.
+            written.sessions.add(former_session)
         session = await self._open_session()
+        if written.definition is None:
+            if not definition.address:
+                members = _internal.connection_of(self._cluster.client).endpoints
+                await self._settings.advertise.check(tuple(member.url for member in members))
+            # What this session has published returns if it is removed, even beside a namesake.
+            if key in self._catalog.listed or session.id not in written.sessions:
+                self._refuse_shared_name(key)
         (status, reason), report = service.status(), service.report()
         written.is_in_maintenance = False
         host_address = self._settings.advertise.value
@@ -340,7 +431,10 @@ class Publisher:
             written.sessions.add(session.id)
             request = registration_of(self._settings, definition, session.id)
             request.status, request.incarnation = status, [service.incarnation]
-            request.renews = service.listed.session if service.listed else 0
+            # So the cluster replaces no instance that the catalog does not show yet.
+            request.renews = self._listed_session(key) or session.id
+            if len(request.metadata) < METADATA_MAX:
+                request.metadata[NODE_PORT] = str(self._settings.port)
             request.report = report  # Formats before 6 use the status instead.
             try:
                 result = await self._cluster.call(request)

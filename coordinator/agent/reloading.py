@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.agent.config_files import read_definitions
 from coordinator.agent.definitions import with_checks
-from coordinator.agent.errors import Refusal, ServiceRefusal
+from coordinator.agent.errors import NameTaken, Refusal, ServiceRefusal
 
 if TYPE_CHECKING:
     from coordinator.agent.config_files import FileService
@@ -65,6 +65,8 @@ class Reloader:
             applied = {id: services.get(id) for id in changes}
         try:
             await asyncio.gather(*map(self._publisher.settle, changes))
+        except NameTaken:
+            raise
         except Refusal:  # Only the cluster knows the agent's permissions and quotas.
             async with registry.changing:
                 untouched = [id for id in changes if services.get(id) is applied[id]]

@@ -21,9 +21,6 @@ class Waiters:
         self._count = 0
         self._is_closed = False
 
-    def __len__(self) -> int:
-        return self._count
-
     async def wait(
         self, topic: Hashable, seconds: float, caller_left: Callable[[], Awaitable[None]]
     ) -> None:

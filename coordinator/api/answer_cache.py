@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
 import msgspec
 from msgspec import Raw, Struct
 
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.codec import MSGPACK
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
 
     from coordinator.api.reading import KeyRange
-    from coordinator.state.keyspace import Keyspace
+    from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator_sdk.protocol.kv import KeyValue
 
 ITEMS_MIN: Final = 50

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from coordinator.api.connection import Connection
     from coordinator.api.reading import View
-    from coordinator.state.keyspace import Steps
+    from coordinator.state.keyspace.ranges import Steps
     from coordinator.state.keyspace.watcher import EncodedBatch
     from coordinator_sdk.protocol.kv import Event, Watch
 
@@ -93,10 +93,7 @@ class ChangeStream:
         connection.open_stream(self._id, self, self._request)
         connection.answer(self._id, view.revision, None)
         if self._next_revision > 1:  # The client resumes, and has the state.
-            self._join_hub()
-            if self._hub.is_lagging:
-                # Streams that resume in one turn, as after a failover, share a pass over history.
-                connection.node.soon(connection.node.catch_up)
+            self._watch(is_opening=True)
             return
         gathered = at_once(connection.node, self._gather)
         if gathered is None:
@@ -135,16 +132,13 @@ class ChangeStream:
     def _watch(self, *, is_opening: bool = False) -> None:
         if self._credit == 0 or self._is_watching or self._is_closed or self._is_sending_state:
             return
-        self._join_hub()
+        self._is_watching = True
+        self._hub.watch(self, 0, self.source.watch(self._request, self._next_revision))
         if self._hub.is_lagging and not is_opening:
             self._connection.node.catch_up()
         elif self._hub.is_lagging:
             # The streams that a failover reopens in this turn then share one pass over the history.
             self._connection.node.soon(self._connection.node.catch_up)
-
-    def _join_hub(self) -> None:
-        self._is_watching = True
-        self._hub.watch(self, 0, self.source.watch(self._request, self._next_revision))
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Receive the changes of one or more revisions, or the end of the kept history."""

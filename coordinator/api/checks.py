@@ -10,11 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import cache, partial
 from operator import attrgetter
-from typing import Any, Protocol
+from typing import Any
 
 from msgspec import NODEFAULT, Struct, inspect
 
 from coordinator.api.field_rules import invalid
+from coordinator.api.item_limits import list_limit, map_limit
+from coordinator.api.registry import Operation
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.consumers import GivenBack
 
@@ -22,10 +24,6 @@ NAME_BYTES_MAX = 256
 SHORT = NAME_BYTES_MAX // 4
 """A string of up to this many characters always fits into `NAME_BYTES_MAX` bytes of UTF-8."""
 TEXT_BYTES_MAX = 4096
-LIST_MAX = 1024
-MAP_MAX = 256
-POSITIONS_MAX = 65_536
-"""Entries in the map ``after``: the topics that one subscription may resume from."""
 TTL_MS_MAX = 9_000_000_000_000
 """Nine billion seconds, as in etcd."""
 INT64_MAX = (1 << 63) - 1
@@ -41,18 +39,6 @@ it would fail the other messages of the same request."""
 
 Check = Callable[[Any], None]
 _Rule = Callable[[str, Any], None]
-
-
-class Declared(Protocol):
-    """What an operation declares about the validation of its requests."""
-
-    @property
-    def check(self) -> Check | None:
-        """Its own rules."""
-
-    @property
-    def checks_fields(self) -> bool:
-        """Whether ``check`` replaces the checks of the fields."""
 
 
 def check_name(field: str, value: str) -> None:
@@ -132,21 +118,15 @@ def _check_text(field: str, value: str) -> None:
     refuse_controls(field, value, "\t\n")
 
 
-def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
-    if len(value) > LIST_MAX:
-        raise invalid(field, f"must have at most {LIST_MAX} items")
+def _check_list(limit: int, check_item: _Rule | None, field: str, value: list[Any]) -> None:
+    if len(value) > limit:
+        raise invalid(field, f"must have at most {limit} items")
     if check_item is not None:
         for index, item in enumerate(value):
             check_item(f"{field}[{index}]", item)
 
 
-def map_limit(field: str) -> int:
-    """Return how many entries the map in a field may have."""
-    return POSITIONS_MAX if field == "after" else MAP_MAX
-
-
-def _check_map(field: str, value: dict[str, Any]) -> None:
-    limit = map_limit(field)
+def _check_map(limit: int, field: str, value: dict[str, Any]) -> None:
     if len(value) > limit:
         raise invalid(field, f"must have at most {limit} items")
     for key, item in value.items():
@@ -167,7 +147,7 @@ class RequestChecks:
         operations: The operations by request type.
     """
 
-    def __init__(self, operations: Mapping[type[Any], Declared]) -> None:
+    def __init__(self, operations: Mapping[type[Any], Operation]) -> None:
         self._operations = operations
 
     def of(self, kind: type[Struct]) -> Check | None:
@@ -195,42 +175,50 @@ class RequestChecks:
             for part in info.fields
             if part.name not in RARE
             and (kind, part.name) not in ANY_TEXT
-            and (rule := self._rule(part, part.type)) is not None
+            and (rule := self._rule(kind, part, part.type)) is not None
         ]
         names = [field for field, rule in rules if rule is check_name]
         texts = names + [
             field for field, rule in rules if rule in (_check_optional_name, _check_text)
         ]
-        others = [(field, rule) for field, rule in rules if field not in texts]
+        # Most optional fields are empty or 0, which only the rule of a time to live refuses.
+        optional = {
+            part.name for part in info.fields if not (part.required or part.name.endswith("ttl_ms"))
+        }
+        every = [(field, rule, field in optional) for field, rule in rules]
+        others = [each for each in every if each[0] not in texts]
         if len(texts) < 2:
-            return partial(_check_each, rules)
+            return partial(_check_each, every)
         name_count, texts_of = len(names), attrgetter(*texts)
 
         def check(body: Any) -> None:
             values: tuple[str, ...] = texts_of(body)
             # Fast path: nearly all texts are short and printable, which one test shows for all.
-            is_plain = max(map(len, values)) <= SHORT and "".join(values).isprintable()
-            _check_each(others if is_plain and "" not in values[:name_count] else rules, body)
+            joined = "".join(values)
+            is_short = len(joined) <= SHORT or max(map(len, values)) <= SHORT
+            is_plain = is_short and joined.isprintable() and "" not in values[:name_count]
+            _check_each(others if is_plain else every, body)
 
         return check
 
-    def _rule(self, part: inspect.Field, info: inspect.Type) -> _Rule | None:
+    def _rule(self, kind: type[Struct], part: inspect.Field, info: inspect.Type) -> _Rule | None:
         """Return the rule for a field's value, or for the items of its list, by their type."""
         if isinstance(info, inspect.Metadata):
-            return self._rule(part, info.type)
+            return self._rule(kind, part, info.type)
         if isinstance(info, inspect.UnionType):
             options = [option for option in info.types if not isinstance(option, inspect.NoneType)]
             assert len(options) == 1, f"{part.name}: a union needs `checks_fields`"
-            inner = self._rule(part, options[0])
+            inner = self._rule(kind, part, options[0])
             return inner and (lambda field, value: None if value is None else inner(field, value))
         if isinstance(info, inspect.StructType):
             check = self.of(info.cls)
             return check and partial(check_part, check)
         if isinstance(info, inspect.ListType):
             is_text = isinstance(info.item_type, inspect.StrType)
-            return partial(
-                _check_list, _check_text if is_text else self._rule(part, info.item_type)
-            )
+            check_item = _check_text if is_text else self._rule(kind, part, info.item_type)
+            return partial(_check_list, list_limit(kind, part.name), check_item)
+        if isinstance(info, inspect.DictType):
+            return partial(_check_map, map_limit(kind, part.name))
         return _scalar_rule(part, info)
 
 
@@ -252,9 +240,10 @@ def check_part(check: Check, field: str, value: Any, **details: Any) -> None:
         raise type(error)(message, **error.details | details) from None
 
 
-def _check_each(rules: list[tuple[str, _Rule]], body: Any) -> None:
-    for field, rule in rules:
-        rule(field, getattr(body, field))
+def _check_each(rules: list[tuple[str, _Rule, bool]], body: Any) -> None:
+    for field, rule, may_be_empty in rules:
+        if (value := getattr(body, field)) or not may_be_empty:
+            rule(field, value)
 
 
 def _scalar_rule(part: inspect.Field, info: inspect.Type) -> _Rule | None:
@@ -268,6 +257,4 @@ def _scalar_rule(part: inspect.Field, info: inspect.Type) -> _Rule | None:
         if part.name in NAMES:
             return check_name if part.default is NODEFAULT else _check_optional_name
         return _check_text
-    if isinstance(info, inspect.DictType):
-        return _check_map
     return None

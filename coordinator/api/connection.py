@@ -39,17 +39,17 @@ from coordinator_sdk.errors import (
     Unauthenticated,
     UnknownOperation,
 )
-from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED
+from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
 from coordinator_sdk.protocol.codec import MSGPACK, ServerCodec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
     from coordinator.api.answer_cache import AnswerStore
+    from coordinator.api.grants import NewGrants
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
     from coordinator.api.login.authentication import Authenticator
     from coordinator.node.node import Node
-    from coordinator.state.grants.queue import GrantQueue
     from coordinator.state.keyspace.watcher import EncodedBatch
 
 logger = logging.getLogger("coordinator.api")
@@ -75,19 +75,6 @@ class OpenStream(Protocol):
 
     def credit(self, amount: int) -> None:
         """Allow that many more items to be sent."""
-
-
-class RecentGrants(Protocol):
-    """The grants that a client has just received, and whose end has to be reported to it."""
-
-    def add(self, token: int, queue: GrantQueue, id: int, request: Any) -> None:
-        """Reopen the stream of request ``id`` soon, unless the grant is released first."""
-
-    def discard(self, queue: GrantQueue, claim: Any) -> None:
-        """Forget a grant that the client has released."""
-
-    def cancel(self, id: int) -> None:
-        """Do not reopen the stream of request ``id``, which the client has cancelled."""
 
 
 class Responder:
@@ -202,6 +189,7 @@ class Connection(Responder):
         slot: Its connection slot; None where something else holds the slot.
         grants: The client's recent grants; None if the client does not follow its grants.
         gives_credit: Whether the client can send credit for an open stream.
+        has_basic_header: Whether its handshake had a password, which is taken for a proxy's.
         keeps_client_id: Whether its changes carry the client id even after a switch to another
             user. They are then refused until the client greets again, so no retry goes unnoticed.
         renewed_ms: When it last asked for a renewal, on the replica's clock; 0 if it never has.
@@ -209,6 +197,7 @@ class Connection(Responder):
     """
 
     gives_credit = True
+    has_basic_header = False
 
     def __init__(self, node: Node, caller: Caller, codec: ServerCodec, limits: Limits) -> None:
         self.node = node
@@ -229,7 +218,7 @@ class Connection(Responder):
         self.watches = WatchSink(self)
         self.quota_use: QuotaUse | None = None
         self.slot: ConnectionSlot | None = None
-        self.grants: RecentGrants | None = None
+        self.grants: NewGrants | None = None
         self.keeps_client_id = False
         self.renewed_ms = 0
         self.after_renewal: list[Callable[[], None]] | None = None
@@ -309,6 +298,9 @@ class Connection(Responder):
     def fail(self, id: int, error: Exception) -> None:
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
         failure = error if isinstance(error, CoordinatorError) else internal_error(error)
+        if self.has_basic_header and failure.message == USER_EMPTY:
+            advice = "Basic authentication is ignored, so log in or send a token"
+            failure = Unauthenticated(f"{USER_EMPTY}; {advice}")
         self.node.traffic.count_failure(failure)
         self._fail(id, for_client(failure))
         drop_tracebacks(error)

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from msgspec import Struct, inspect
 
-from coordinator.api.checks import LIST_MAX, map_limit
 from coordinator.api.field_rules import check_count
+from coordinator.api.item_limits import list_limit, map_limit
 from coordinator.wire.etcd_texts import TOO_MANY_OPERATIONS
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.cluster import Hello
@@ -24,7 +24,7 @@ from coordinator_sdk.protocol.tickets import HOLDS_MAX
 LEASES_PER_RENEWAL: Final = 10_000
 TXN_LISTS: Final = ("compare", "success", "failure")
 _LIST_LIMITS: Final = {"leases": LEASES_PER_RENEWAL, "messages": PUBLISHED_MAX, "holds": HOLDS_MAX}
-"""The lists whose first check has another limit than `LIST_MAX`."""
+"""The lists whose first check has another limit than `list_limit`."""
 
 
 def check_txn_level(counts: Mapping[str, int], ops_max: int, at: str = "") -> int:
@@ -66,9 +66,9 @@ def check_counts(kind: type[Struct], plain: Any, ops_max: int, at: str = "") -> 
         if isinstance(info, inspect.StructType):
             check_counts(info.cls, value, ops_max, f"{at}{name}.")
         elif isinstance(info, inspect.DictType) and isinstance(value, dict):
-            check_count(at + name, value, map_limit(name))
+            check_count(at + name, value, map_limit(kind, name))
         elif isinstance(info, inspect.ListType) and isinstance(value, list):
-            check_count(at + name, value, _LIST_LIMITS.get(name, LIST_MAX))
+            check_count(at + name, value, _LIST_LIMITS.get(name) or list_limit(kind, name))
             if isinstance(info.item_type, inspect.StructType):
                 for index, item in enumerate(value):
                     check_counts(info.item_type.cls, item, ops_max, f"{at}{name}[{index}].")

@@ -126,8 +126,9 @@ WORDING = {
     ),
     "topic {} is full: consumer group {} holds its messages from {} on, until it has handled "
     "them": (
-        "topic {} is full: consumer group {} has not yet processed its backlog, which starts at"
-        " message {}"
+        "topic {0} is full: consumer group {1} has not yet processed its backlog, which starts at"
+        " message {2}. Start or repair its consumers (see `coordctl consumer show {1}`), remove "
+        "the group if it is obsolete, or raise the topic's limits"
     ),
     "{}: needs topic:operate on the former patterns of consumer group {}, until a user who has it "
     "rewinds the group": (
@@ -241,9 +242,10 @@ _PATTERNS = [(re.compile(_pattern(stored)), shown) for stored, shown in WORDING.
 
 def current_wording(message: str) -> str:
     """Return the replacement for a stored text, and any other message unchanged."""
+    start = place.end() if (place := re.match(r"messages\[\d+\]: ", message)) else 0
     for pattern, shown in _PATTERNS:
-        if match := pattern.match(message):
-            return shown.format(*match.groups())
+        if match := pattern.match(message, start):
+            return message[:start] + shown.format(*match.groups())
     return message
 
 

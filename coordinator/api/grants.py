@@ -13,7 +13,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.checks import check_between, check_name
-from coordinator.api.field_rules import invalid
+from coordinator.api.field_rules import check_choice, check_count, invalid
 from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange, NowView, View
@@ -21,7 +21,7 @@ from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
 from coordinator.api.route import Route, WaitingRoute
 from coordinator.api.session_quota import admit_record
 from coordinator.state.grants.grant_records import decode_ticket
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
@@ -377,12 +377,10 @@ def check_grant(request: Any) -> None:
 
 
 def _check_holds(holds: list[Guard]) -> None:
-    if len(holds) > HOLDS_MAX:
-        raise invalid("holds", f"must have at most {HOLDS_MAX} items")
+    check_count("holds", holds, HOLDS_MAX)
     for number, held in enumerate(holds):
         at = f"holds[{number}]"
-        if held.kind not in HELD_KINDS:
-            raise invalid(f"{at}.kind", f"must be one of {', '.join(HELD_KINDS)}")
+        check_choice(f"{at}.kind", held.kind, HELD_KINDS)
         for name in ("namespace", "name", "owner"):
             check_name(f"{at}.{name}", getattr(held, name))
 

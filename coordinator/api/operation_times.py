@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.login.caller import Caller
 from coordinator.api.slow_requests import SLOW_SECONDS, SlowRequests
@@ -16,6 +16,7 @@ from coordinator.metrics import Histogram
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
 
+    from coordinator.api.connection import Responder
     from coordinator.metrics import Labels
 
     Serve = Callable[[Any, int, Any], None]
@@ -35,13 +36,6 @@ class Timer:
 
 Clocks = dict[int, tuple[float, Timer, Caller, Any]]
 """For each pending request by id: its start time, timer, caller and body."""
-
-
-class TimedConnection(Protocol):
-    """A connection whose requests are timed, unless its ``clocks`` is None."""
-
-    caller: Caller
-    clocks: Clocks | None
 
 
 class OperationTimes:
@@ -75,11 +69,6 @@ class OperationTimes:
         """Wrap a handler so that it is timed, if measuring has started."""
         return _timed(serve, self._times[kind]) if self._times else serve
 
-    def start_first(self, connection: TimedConnection, kind: type[Any], id: int, body: Any) -> None:
-        """Time the first request of a batch that bypassed the table; it stands for all of them."""
-        if self._times and connection.clocks is not None:
-            connection.clocks[id] = perf_counter(), self._times[kind], connection.caller, body
-
     def read(self) -> Iterable[tuple[Labels, Histogram]]:
         """Yield the histogram of each operation that has been measured at least once."""
         for timer in self._times.values():
@@ -88,7 +77,7 @@ class OperationTimes:
 
 
 def _timed(serve: Serve, timer: Timer) -> Serve:
-    def timed(connection: TimedConnection, id: int, body: Any) -> None:
+    def timed(connection: Responder, id: int, body: Any) -> None:
         clocks = connection.clocks
         if clocks is not None:
             clocks[id] = perf_counter(), timer, connection.caller, body

@@ -5,15 +5,23 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from coordinator.state.domain import ListableRecords
-from coordinator.state.keyspace import SYSTEM, Keyspace, LeaseTable, PendingRange, Steps, refusals
+from coordinator.state.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.leases import LeaseTable
 from coordinator.state.keyspace.pinned import PinnedSpace
-from coordinator.state.keyspace.ranges import past_steps, pinned_steps, wants_last
-from coordinator.state.keyspace.records import upper_bound
+from coordinator.state.keyspace.ranges import (
+    PendingRange,
+    Steps,
+    past_steps,
+    pinned_steps,
+    wants_last,
+)
+from coordinator.state.keyspace.records import SYSTEM, upper_bound
 from coordinator.state.keyspace.selection import wanted
 from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult
 
@@ -190,14 +198,12 @@ async def in_turns(node: Node, begin: Callable[[View], Steps[OutcomeT]]) -> tupl
     """Read any amount of the state at the current revision, in turns with other requests."""
     async with node.turns:
         view = PinnedView(node.keyspace)
-        try:
+        with closing(view.space):
             await pause(node, view.space)
             steps = begin(view)
             while (outcome := _run_steps(steps, view, RECORDS_PER_TURN)) is None:
                 await pause(node, view.space)
             return view.revision, outcome
-        finally:
-            view.space.close()
 
 
 async def read_long(node: Node, begin: Callable[[View], Steps[OutcomeT]]) -> OutcomeT:
@@ -341,33 +347,23 @@ async def read_range(node: Node, op: Range) -> RangeResult:
 
 
 async def _read_present(node: Node, op: Range) -> RangeResult:
-    space = PinnedSpace(node.keyspace, op.space)
-    try:
+    with closing(PinnedSpace(node.keyspace, op.space)) as space:
         await pause(node, space)
         steps = pinned_steps(space, op)
         while (result := advance(steps, CHUNKS_PER_TURN)) is None:
             await pause(node, space)
         return result
-    finally:
-        space.close()
 
 
 async def _read_past(node: Node, op: Range) -> RangeResult:
     keyspace = node.keyspace
-    _check_readable(keyspace, op.revision)
+    keyspace.check_readable(op.revision)
     store = keyspace.stores[op.space]
     past = past_steps(store, op, op.revision, keyspace.revision, keyspace.resolve)
     while (part := advance(past, CHUNKS_PER_TURN)) is None:
         await node.turns.next()
-        _check_readable(keyspace, op.revision)
+        keyspace.check_readable(op.revision)
     return await filled(node, part)
-
-
-def _check_readable(keyspace: Keyspace, revision: int) -> None:
-    if revision > keyspace.revision:
-        raise refusals.future_revision(revision, keyspace.revision)
-    if revision < keyspace.compact_revision:
-        raise refusals.compacted(keyspace.compact_revision)
 
 
 def advance(steps: Steps[OutcomeT], count: int) -> OutcomeT | None:

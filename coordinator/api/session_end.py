@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
 from coordinator_sdk.errors import SessionNotFound
 from coordinator_sdk.protocol.kv import Watch
@@ -14,13 +14,6 @@ if TYPE_CHECKING:
 
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import Watcher
-
-
-def no_session(session: int) -> SessionNotFound:
-    """Build the error for a session that does not exist."""
-    return SessionNotFound(
-        f"session {session:016x} does not exist or has ended", session=f"{session:016x}"
-    )
 
 
 class SessionEndWatch:
@@ -48,7 +41,7 @@ class SessionEndWatch:
         is_gone = self._node.keyspace.get(SYSTEM, records.key(self._session)) is None
         if is_gone and self._watcher is not None:
             self.cancel()
-            self._on_end(no_session(self._session))
+            self._on_end(records.not_found(self._session))
 
     def cancel(self) -> None:
         """Stop watching."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from heapq import nlargest
 from typing import TYPE_CHECKING, Any, Final
 
+from coordinator.api.login.authentication import now_ms
 from coordinator_sdk.protocol.cluster import SlowRequest
 
 if TYPE_CHECKING:
@@ -33,24 +33,20 @@ class SlowRequests:
 
     def begin(self) -> None:
         """Record that measuring starts now."""
-        self.since_ms = _now_ms()
+        self.since_ms = now_ms()
 
     def record(self, operation: str, body: Any, caller: Caller, seconds: float) -> None:
         """Record a slow request that is being answered."""
-        fields = (round(seconds * 1e6), _now_ms(), caller.actor, caller.origin)
+        fields = (round(seconds * 1e6), now_ms(), caller.actor, caller.origin)
         self._kept.append(SlowRequest(operation, _subject(body), *fields))
         if len(self._kept) > 2 * KEPT_MAX:
             self._kept = self.slowest(KEPT_MAX)
 
     def slowest(self, limit: int) -> list[SlowRequest]:
         """Return the slowest requests of the last hour."""
-        first_ms = _now_ms() - 1000 * KEPT_SECONDS
+        first_ms = now_ms() - 1000 * KEPT_SECONDS
         kept = (request for request in self._kept if request.at_ms >= first_ms)
         return nlargest(limit, kept, key=lambda request: request.took_us)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 def _subject(body: Any) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.reading import NowView
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Watch, WatchCancelled
 

@@ -1,6 +1,6 @@
 """The framework of coordctl: how a command is declared and parsed, and the context it runs in.
 
-Flags can appear anywhere on the command line, except after the ``--`` that introduces a child
+Flags can appear anywhere on the command line, except after ``--`` or the start of a child
 command. The subcommands ``ls`` and ``list`` are interchangeable, except that ``lock list`` acquires
 a lock named ``list``. ``help COMMAND`` means ``COMMAND --help``.
 """
@@ -16,16 +16,19 @@ import sys
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import Any, NoReturn, Self, TypedDict
+from typing import TYPE_CHECKING, Any, NoReturn, Self, TypedDict
 
 from coordinator.cli import examples, prompt
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.help import GLOBAL_FLAGS, HelpfulParser
 from coordinator.cli.usage import check_count
-from coordinator.cli.values import seconds
+from coordinator.cli.values import hexadecimal, seconds
 from coordinator_sdk import TLS, Client, _internal
 from coordinator_sdk._workers.registry import DEFAULT_GRACE
 from coordinator_sdk.credentials import Credential, Password
+
+if TYPE_CHECKING:
+    from coordinator_sdk.protocol.cluster import MemberInfo
 
 DEFAULT_ADDRESS = "127.0.0.1:2379"
 DEFAULT_FORMATS = ("simple", "json")
@@ -52,12 +55,14 @@ class Parser(HelpfulParser):
     Attributes:
         is_raw: Whether flags are left unparsed, for a command that runs another one.
         lacks_globals: Whether the global flags still have to be added.
+        child_position: How many arguments precede a child command that needs no ``--``.
     """
 
     def __init__(self, **kwargs: Any) -> None:
         super().__init__(**kwargs)
         self.is_raw = False
         self.lacks_globals = False
+        self.child_position: int | None = None
 
     def complete(self) -> Self:
         """Add the global flags, lazily: a run uses few of the more than 100 parsers."""
@@ -70,7 +75,7 @@ class Parser(HelpfulParser):
         """Add a subcommand that is recognized only as the first argument, as in ``lock ls``."""
         prog = f"{self.prog} {word}"
         parser = Parser(prog=prog, usage=f"{prog} [flags] {usage}")
-        parser.set_defaults(run=run, text_args=None, formats=DEFAULT_FORMATS)
+        parser.set_defaults(run=run, text_args=None, formats=DEFAULT_FORMATS, takes_args=True)
         parser.lacks_globals = True
         self.words[word] = parser
         return parser
@@ -108,6 +113,8 @@ class Parser(HelpfulParser):
             parsed.args, parsed.dashed = words, None
             parsed.usage_line = self.usage
             return parsed, []
+        if self.child_position is not None:
+            words = self._separate_child(words, self.child_position)
         flags, after, dashed = words, [], "--" in words
         if dashed:
             at = words.index("--")
@@ -118,7 +125,7 @@ class Parser(HelpfulParser):
         parsed.usage_line = self.usage
         parsed.given_flags = {word.partition("=")[0] for word in flags if word.startswith("--")}
         for word in rest:
-            if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
+            if _is_flag(word):
                 hint = self.flag_hint(word) or self._general_flag_hint()
                 if word == "-o" and "command" in (self.usage or ""):  # It may be the child's flag.
                     hint += ", or put `--` before the command to run"
@@ -126,6 +133,33 @@ class Parser(HelpfulParser):
         parsed.args = rest + after
         parsed.dashed = len(rest) if dashed else None
         return parsed, []
+
+    def _separate_child(self, words: list[str], position: int) -> list[str]:
+        """Put ``--`` before a child command that lacks it.
+
+        Raises:
+            UsageError: A later word could be meant for coordctl as well as for the child.
+        """
+        own = self._option_string_actions
+        arguments: list[int] = []
+        at = 0
+        while len(arguments) <= position and at < len(words) and words[at] != "--":
+            if not _is_flag(words[at]):
+                arguments.append(at)
+            elif words[at].partition("=")[0] == "--name" and self.prog.endswith(" lock"):
+                position = 0  # The flag replaces the argument.
+            at += 2 if words[at] in own and own[words[at]].nargs != 0 else 1
+        if len(arguments) <= position:
+            return words
+        start = arguments[position]
+        for word in words[start + 1 :]:
+            name = word.partition("=")[0] if word.startswith("--") else word[:2]
+            if name in own or word == "--":
+                raise UsageError(
+                    f"`{name}` could belong to coordctl or to the command {words[start]!r}; put "
+                    "coordctl's flags first, then `--`, and then the command"
+                )
+        return [*words[:start], "--", *words[start:]]
 
     def _general_flag_hint(self) -> str:
         own = [
@@ -185,6 +219,10 @@ class Parser(HelpfulParser):
             elif f"--no-{name[2:]}" in switches:
                 normalized.append(f"--no-{name[2:]}")
         return normalized
+
+
+def _is_flag(word: str) -> bool:
+    return word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word)
 
 
 class _SkippedParser(Parser):
@@ -265,14 +303,15 @@ class CommandSet:
         Args:
             name: Its name.
             run: The coroutine function that implements it.
-            usage: Its arguments, required ones first, for the help and for usage errors.
+            usage: Its arguments, required ones first, for the help and for usage errors. If it is
+                empty, any argument is refused.
             summary: What it does, in one line.
             text_args: How many leading arguments must be UTF-8; the others may be any bytes. By
                 default, all.
             formats: The values of ``--write-out`` that it supports.
         """
         parser = self._add_parser(name, usage, summary)
-        parser.set_defaults(run=run, text_args=text_args, formats=formats)
+        parser.set_defaults(run=run, text_args=text_args, formats=formats, takes_args=bool(usage))
         return parser
 
     def group(self, name: str, summary: str) -> CommandSet:
@@ -460,6 +499,13 @@ def is_serializable(flags: argparse.Namespace) -> bool:
     return consistency == "s"
 
 
+class ExplicitClient(Client):
+    """A client that uses no secret from the environment, which may be for another cluster."""
+
+    def _environment(self) -> dict[str, str]:
+        return {}
+
+
 @dataclass
 class Context:
     """One run of coordctl: the parsed command line, and how to connect to the cluster.
@@ -482,6 +528,7 @@ class Context:
         srv_domain: The domain whose SRV records list the members; empty if endpoints are given.
         srv_name: Suffix of the SRV service name, for several clusters in one domain.
         allow_insecure: Whether SRV records without TLS are used.
+        cluster: The ID of the cluster whose members the command has listed; 0 before that.
     """
 
     flags: argparse.Namespace
@@ -501,6 +548,7 @@ class Context:
     srv_domain: str = ""
     srv_name: str = ""
     allow_insecure: bool = True
+    cluster: int = 0
 
     @property
     def reading(self) -> ReadOptions:
@@ -516,20 +564,28 @@ class Context:
         """Create a client; ``async with`` connects and closes it.
 
         Args:
-            endpoints: The members to connect to; by default, those of the command line.
+            endpoints: URLs from the command line or from `members`; by default, all of the former.
             waits: Whether connecting waits for the cluster.
         """
-        client = Client(
-            *(endpoints or self.endpoints),
-            tls=self.tls or TLS(),
+        urls = endpoints or self.endpoints
+        client = ExplicitClient(
+            *urls,
+            tls=self.tls if any(url.startswith("https:") for url in urls) else None,
             auth=self.credential,
             connect_timeout=self.dial_timeout if waits else 0,
             timeout=self.command_timeout,
             namespace=self.namespace,
             spread="none",  # Commands such as `status` report on the first member that answers.
         )
+        _internal.connection_of(client).expect_cluster(self.cluster, self.endpoints)
         _internal.connection_of(client).workers.handles_sigterm = False  # `Signals` does.
         return client
+
+    async def members(self, client: Client) -> list[MemberInfo]:
+        """List the members; their plain-text URLs get the credential only within this cluster."""
+        members = await client.cluster.members()
+        self.cluster = client.cluster.header.cluster
+        return members
 
     def worker_client(self) -> Client:
         """Create a client whose workers SIGTERM drains; the command needs `worker_flags`."""
@@ -550,10 +606,22 @@ class Context:
                 raise UsageError(f"no password was entered for user {self.prompt_user!r}")
             self.credential = Password(self.prompt_user, password)
 
+    async def run(self) -> int | None:
+        """Run the command, and return its exit code."""
+        if not self.flags.takes_args:
+            self.arguments(0, 0)
+        status: int | None = await self.flags.run(self)
+        return status
+
     def arguments(self, least: int, most: int | None, advice: str = "") -> list[str]:
         """Return the positional arguments, after checking their number with `check_count`."""
         check_count(self.flags, self.args, least, most, advice)
         return self.args
+
+    def id_argument(self, name: str = "<id>") -> int:
+        """Return the only positional argument, which must be a hexadecimal ID."""
+        [text] = self.arguments(1, 1)
+        return hexadecimal(text, name)
 
     def arguments_and_command(self, count: int) -> list[str]:
         """Return the positional arguments, which must be ``count`` words and then a command."""

@@ -103,7 +103,7 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
     past.add(command_set, build_parser)
     completion.add(command_set, build_parser)
     version = command_set.command("version", show_version, "", "print the version of coordctl")
-    version.set_defaults(connects=False)
+    version.set_defaults(connects=False, takes_args=True)
     return build_parser() if command_set.is_empty else parser
 
 
@@ -125,7 +125,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         _check_environment()
         parsed, _ = build_parser(words).parse_known_args(words)
         context = context_of(parsed)
-        ignored_flags.warn(context)
+        ignored_flags.refuse(context)
         context.prepare()
         return asyncio.run(_perform(context)) or 0
     except CommandError as error:
@@ -171,22 +171,15 @@ async def _perform(context: Context) -> int | None:
     notices = Notices()
     logging.getLogger("coordinator_sdk").addHandler(notices)
     try:
-        return await _run(context)
-    finally:  # Leave no handler behind in a program that calls `main`.
-        logging.getLogger("coordinator_sdk").removeHandler(notices)
+        if context.srv_domain:
+            from coordinator.cli import srv  # Slow to import: it loads the server's settings.
 
-
-async def _run(context: Context) -> int | None:
-    if context.srv_domain:
-        from coordinator.cli import srv  # Slow to import: it loads the server's settings.
-
-        context.endpoints = list(
-            await srv.endpoints_of(
+            context.endpoints = await srv.endpoints_of(
                 context.srv_domain, context.srv_name, allow_insecure=context.allow_insecure
             )
-        )
-    status: int | None = await context.flags.run(context)
-    return status
+        return await context.run()
+    finally:  # Leave no handler behind in a program that calls `main`.
+        logging.getLogger("coordinator_sdk").removeHandler(notices)
 
 
 def _usage_hint(context: Context) -> str:

@@ -104,7 +104,7 @@ def _is_refused_login(error: Exception) -> bool:
 
 
 def awaits_auth_init(error: Exception) -> bool:
-    """Return whether a member refused a remote client because no user can log in yet."""
+    """Return whether a member refused a client because no user can log in yet."""
     return isinstance(error, Unauthenticated) and "required but not yet enabled" in str(error)
 
 

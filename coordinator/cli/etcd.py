@@ -2,7 +2,7 @@
 
 For scripts and test suites that start etcd. It has etcd's flags (with one dash or two), environment
 (``ETCD_NAME`` for ``--name``) and readiness log lines. Like etcd by default, it serves every
-client that can reach it, and warns about that.
+client that can reach it, and warns about that. Its revisions count from 1, as etcd's do.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import platform
 import re
 import sys
 import time
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator import __version__
@@ -20,6 +21,7 @@ from coordinator.cli.serve import serve
 from coordinator.cli.server.etcd_file import read_file
 from coordinator.config import ConfigError, resolve
 from coordinator.config.rules import RANGES
+from coordinator.config.values import names, parse_url
 from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
 
 if TYPE_CHECKING:
@@ -107,7 +109,7 @@ OWN = frozenset(("config-file", "auth-token-ttl", "debug"))
 LOG_LEVELS = {"warn": "warning", "dpanic": "error", "panic": "error", "fatal": "error"}
 """Levels of etcd's log that have another name here."""
 
-DEFAULTS = {"auto-compaction-retention": "0", "auth-token": "simple", "allowed-hosts": "*"}
+DEFAULTS = {"auto-compaction-retention": "0", "auth-token": "simple"}
 """etcd's defaults, where they differ from ours."""
 
 
@@ -242,11 +244,23 @@ def _add_defaults(translation: Translation) -> None:
         translation.problems.append(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly"
         )
+    if not flags.get("allowed-hosts") and not _is_plain_loopback(flags.get("listen-client-urls")):
+        flags["allowed-hosts"] = "*"
     flags["insecure-open"] = "true"
     translation.warnings.append(
         "like etcd, this member accepts any client that can reach it; `coordinator serve` "
         "requires --insecure-open for that"
     )
+
+
+def _is_plain_loopback(urls: str | None) -> bool:
+    """Return whether only the check of host names keeps web pages out, which can rebind theirs."""
+    try:
+        addresses = [parse_url(url) for url in names(urls or "http://127.0.0.1:2379")]
+    except ValueError:
+        return True  # `resolve` reports it.
+    is_local = all(address.is_loopback for address in addresses)
+    return is_local and any(address.scheme == "http" for address in addresses)
 
 
 def _log(level: str, package: str, text: str) -> None:
@@ -305,7 +319,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         translation = translate(arguments, os.environ)
         if translation.problems:
             raise ConfigError(translation.problems)
-        config = resolve(translation.flags, {})
+        config = replace(resolve(translation.flags, {}), counts_from_one=True)
         for warning in translation.warnings:
             _log("W", "etcdmain", warning)
         return serve(config, _announce)

@@ -25,7 +25,7 @@ put greeting hello
 put config/logo < logo.png
 get greeting
 get config/ --prefix --keys-only
-get greeting --rev 120
+get greeting --rev 1896055200004211
 del greeting
 del config/ --prefix
 txn < changes.txt
@@ -103,7 +103,7 @@ group show training
 group remove training 3883 --reason 'it hangs'
 latch ls
 latch show warm
-latch arrive warm 3
+latch arrive warm 3 cache-1
 latch wait warm 3 --timeout 60s
 latch reset warm
 latch rm warm
@@ -141,10 +141,10 @@ endpoint status --cluster -w table
 endpoint hashkv --cluster
 endpoint ready
 member list
-member add m4 --peer-urls http://10.0.0.4:2380 --promote
+member add m4 --peer-urls https://10.0.0.4:2380 --promote
 member remove 8211f1d0f64f3269
 member promote 8211f1d0f64f3269
-member update 8211f1d0f64f3269 --peer-urls http://10.0.0.4:2380
+member update 8211f1d0f64f3269 --peer-urls https://10.0.0.4:2380
 upgrade --restart 'ssh $HOST sudo systemctl restart coordinator'
 move-leader 8211f1d0f64f3269
 drain web-7 --within 30s
@@ -154,13 +154,13 @@ snapshot last
 snapshot status backup.db -w table
 snapshot salvage /var/lib/coordinator/data backup.db
 snapshot restore backup.db --data-dir restored
-compaction 120000
+compaction 1896055200004211
 alarm list
 alarm disarm
 defrag --cluster
 check perf --load s
 check datascale --load s
-make-mirror http://10.1.0.1:2379
+make-mirror https://10.1.0.1:2379
 auth init
 auth enable
 auth disable

@@ -6,11 +6,11 @@ import argparse
 import os
 from typing import TYPE_CHECKING, Any
 
-from coordinator.cli.command import DEFAULT_ADDRESS, TRUE, Context
+from coordinator.cli.command import TRUE, Context
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, ApiKey, InvalidRequest, Password, Token
-from coordinator_sdk.client import endpoints_of
+from coordinator_sdk.client import endpoints_of, namespace_of
 from coordinator_sdk.credentials import _with_source, secret_of, token_of
 
 if TYPE_CHECKING:
@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 
     from coordinator_sdk.credentials import Credential
 
-PREFIXES = ("COORDCTL_", "COORDINATOR_", "ETCDCTL_")
+OWN_PREFIXES = ("COORDCTL_", "COORDINATOR_")
+ETCD_PREFIX = "ETCDCTL_"
+PREFIXES = (*OWN_PREFIXES, ETCD_PREFIX)
 SECRETS = frozenset(("user", "password", "token", "api_key", "new_user_password"))
 """Flags whose values never appear in messages."""
 
@@ -36,10 +38,9 @@ def context_of(parsed: argparse.Namespace) -> Context:
     addresses = settings.text("endpoints")
     try:
         tls = tls_of(settings)
+        has_tls = tls is not None or not settings.switch("insecure_transport", True)
+        endpoints = [each.url for each in endpoints_of((addresses,), has_tls=has_tls)]
         credential, prompt_user = credential_of(settings)
-        if tls is not None or not settings.switch("insecure_transport", True):
-            addresses = _with_https(addresses or DEFAULT_ADDRESS)
-        endpoints = [endpoint.url for endpoint in endpoints_of((addresses,) if addresses else ())]
     except InvalidRequest as error:
         raise UsageError(str(error)) from None
     return Context(
@@ -51,13 +52,13 @@ def context_of(parsed: argparse.Namespace) -> Context:
         command_timeout=_duration(settings, "command_timeout", "5s"),
         write_out=write_out,
         hex=settings.own("hex").lower() in TRUE,
-        namespace=settings.own("namespace", "default"),
+        namespace=settings.own("namespace", namespace_of(os.environ)),
         tls=tls,
         credential=credential,
         prompt_user=prompt_user,
         srv_domain="" if addresses else settings.own("discovery_srv"),
         srv_name=settings.own("discovery_srv_name"),
-        allow_insecure=settings.switch("insecure_discovery", True),
+        allow_insecure=settings.switch("insecure_discovery", True) and not has_tls,
     )
 
 
@@ -125,6 +126,21 @@ class Settings:
             return secret_of(os.environ, variable)
         return os.environ.get(variable, "").strip()
 
+    def credential_prefixes(self) -> Sequence[str]:
+        """Return the prefixes of the variables whose secrets are meant for the endpoints in use.
+
+        One shell may be set up for both an etcd cluster and a Coordinator cluster.
+        """
+        in_use, etcds = self.text("endpoints"), self.variable(ETCD_PREFIX, "endpoints")
+        if self.flag("endpoints") is None and not self.text("endpoints", "", OWN_PREFIXES):
+            return (ETCD_PREFIX,) if etcds else PREFIXES
+        is_etcds = _addresses(in_use) <= _addresses(etcds) if etcds else self.flag("endpoints")
+        return PREFIXES if is_etcds else OWN_PREFIXES
+
+
+def _addresses(endpoints: str) -> set[str]:
+    return {url.strip(" /").rpartition("://")[2] for url in endpoints.split(",")}
+
 
 def tls_of(settings: Settings) -> TLS | None:
     """Build the TLS options; None if none are set.
@@ -154,7 +170,7 @@ def credential_of(settings: Settings) -> tuple[Credential | None, str]:
         raise InvalidRequest("--user, --token and --api-key are mutually exclusive", field="user")
     if kinds_in_use:
         return _credential(settings, kinds_in_use[0], settings.flag(kinds_in_use[0]))
-    for prefix in PREFIXES:
+    for prefix in settings.credential_prefixes():
         for kind in kinds:
             if kind == "token" and (token := token_of(os.environ, f"{prefix}TOKEN")):
                 return token, ""
@@ -176,12 +192,7 @@ def _credential(settings: Settings, kind: str, value: str) -> tuple[Credential |
     if colon:
         return Password(user, password), ""
     if settings.flag("password") is None:
-        for prefix in PREFIXES:
+        for prefix in settings.credential_prefixes():
             if password := settings.variable(prefix, "password"):
                 return _with_source(Password(user, password), os.environ, f"{prefix}PASSWORD"), ""
     return None, user
-
-
-def _with_https(endpoints: str) -> str:
-    urls = [url.strip() for url in endpoints.split(",")]
-    return ",".join(url if "://" in url or not url else f"https://{url}" for url in urls)

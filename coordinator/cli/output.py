@@ -6,11 +6,12 @@ import base64
 import json
 import sys
 import time
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 
 from msgspec import Struct
 
 from coordinator.cli import terminal
+from coordinator.cli.errors import BAD_INPUT, CommandError
 from coordinator_sdk.protocol.kv import (
     DeleteResult,
     Event,
@@ -22,10 +23,13 @@ from coordinator_sdk.protocol.kv import (
 from coordinator_sdk.protocol.shapes import shape_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from coordinator.cli.command import Context
     from coordinator_sdk import Client
+
+INPUT_BYTES_MAX = 64 << 20
+"""The highest value of ``--max-request-bytes``."""
 
 Response = PutResult | RangeResult | DeleteResult | TxnResult
 
@@ -46,10 +50,33 @@ def notify(line: str) -> None:
 
 
 def read_input(what: str) -> bytes:
-    """Read all of standard input; on a terminal, first say what is expected."""
+    """Read standard input as `read_limited` does; on a terminal, first say what is expected."""
     if sys.stdin.isatty():
         notify(f"reading {what} from standard input; press Ctrl-D to finish")
-    return sys.stdin.buffer.read()
+    return read_limited(sys.stdin.buffer, "standard input")
+
+
+def read_limited(file: BinaryIO, name: str) -> bytes:
+    """Read a file to its end, or raise `CommandError` once no request could hold it."""
+    data = file.read(INPUT_BYTES_MAX + 1)
+    check_size(len(data), name)
+    return data
+
+
+def input_lines() -> Iterator[bytes]:
+    """Yield the lines of standard input as they arrive, within the same limit in total."""
+    size = 0
+    while line := sys.stdin.buffer.readline(INPUT_BYTES_MAX + 1 - size):
+        size += len(line)
+        check_size(size, "standard input")
+        yield line
+
+
+def check_size(size: int, name: str) -> None:
+    """Raise `CommandError` if an input of so many bytes is too large for any request."""
+    if size > INPUT_BYTES_MAX:
+        limit = f"{INPUT_BYTES_MAX >> 20} MiB"
+        raise CommandError(f"{name} is larger than {limit}, which no request can be", BAD_INPUT)
 
 
 def json_text(value: Any) -> str:

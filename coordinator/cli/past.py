@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import time
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING
 
 from coordinator.cli import ignored_flags
@@ -22,13 +23,8 @@ USAGE = "<revision | 10m | 2030-01-31T12:00> <command …>"
 
 def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     """Add the command; ``build`` returns the parser of all commands."""
-
-    async def run(context: Context) -> int | None:
-        return await at(context, build())
-
-    parser = command_set.command(
-        "at", run, USAGE, "run a get, ls or show command at a past revision or time"
-    )
+    summary = "run a get, ls or show command at a past revision or time"
+    parser = command_set.command("at", partial(at, build), USAGE, summary)
     parser.is_raw = True
     parser.epilog = (
         "A plain number is a revision, and a duration is relative to now (10m means 10 minutes "
@@ -37,10 +33,10 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     )
 
 
-async def at(context: Context, parser: Parser) -> int | None:
+async def at(build: Callable[[], Parser], context: Context) -> int | None:
     """Run a listing as of a revision or a time."""
     words = context.arguments(2, None)
-    parsed, _ = parser.parse_known_args(words[1:], _globals(context.flags))
+    parsed, _ = build().parse_known_args(words[1:], _globals(context.flags))
     if not getattr(parsed, "reads_past", False):
         raise UsageError(
             "at: this command cannot read past state; use `get`, or an `ls` or `show` command "
@@ -52,9 +48,8 @@ async def at(context: Context, parser: Parser) -> int | None:
         inner.endpoints = context.endpoints
     inner.revision = await _revision(inner, words[0])
     context.flags.usage_line = parsed.usage_line  # Further errors concern the inner command.
-    ignored_flags.warn(inner)
-    status: int | None = await parsed.run(inner)
-    return status
+    ignored_flags.refuse(inner)
+    return await inner.run()
 
 
 def _globals(flags: argparse.Namespace) -> argparse.Namespace:
@@ -67,7 +62,7 @@ def _globals(flags: argparse.Namespace) -> argparse.Namespace:
 async def _revision(context: Context, text: str) -> int:
     if text.isascii() and text.isdigit():
         if not 0 < int(text) < 1 << 63:
-            raise UsageError(f"at: {text} is not a revision; revisions start at 1")
+            raise UsageError(f"at: {text} is not a revision; revisions are positive")
         return int(text)
     moment = moment_of(text, time.time())
     async with context.client() as client:

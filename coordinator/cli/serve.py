@@ -15,12 +15,14 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator import __version__
 from coordinator.cli import completion, terminal
+from coordinator.cli.access import reset_root
 from coordinator.cli.help import HelpfulParser
-from coordinator.cli.server import agent, import_etcd, log_lines, memory_limit, reset_root
+from coordinator.cli.server import agent, import_etcd, log_lines, memory_limit
 from coordinator.cli.server.open_files import fit_connections
 from coordinator.cli.server.settings import add_settings
 from coordinator.cli.server.systemd import Systemd, reporting_startup
 from coordinator.config import Config, ConfigError, display_value, resolve, rules, setting_fields
+from coordinator.config.engines import RAFT
 
 if TYPE_CHECKING:
     import argparse
@@ -44,7 +46,10 @@ FIRST_STEPS = (
 SERVE_EXAMPLES = (
     "coordinator serve",
     "coordinator serve --data-dir /var/lib/coordinator/data --config-file coordinator.toml",
-    "coordinator serve --listen-client-urls http://0.0.0.0:2379 --require-auth",
+    (
+        "coordinator serve --listen-client-urls https://0.0.0.0:2379 --require-auth "
+        "--cert-file server.pem --key-file server-key.pem"
+    ),
     "coordinator serve --history-bytes 2GiB --auto-compaction-retention 24h",
 )
 SOURCES = (
@@ -87,7 +92,7 @@ def build_parser() -> HelpfulParser:
         description="Run a local agent, through which Consul clients register and find "
         "services, and read and write keys. Credentials and TLS files come from "
         "the SDK's environment variables, such as COORDINATOR_API_KEY.",
-        examples=("coordinator agent --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379",),
+        examples=("coordinator agent --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379",),
     )
     agent.add_arguments(local_agent)
     examples = ("coordinator config show --origin",)
@@ -121,7 +126,7 @@ def build_parser() -> HelpfulParser:
         description="Read the keys, leases, users and roles of a live etcd, and write a "
         "backup of them for `coordctl snapshot restore`. The restored cluster "
         "starts at a higher revision than etcd. Passwords are not copied.",
-        examples=("coordinator import-etcd --from http://10.0.0.9:2379 etcd.db",),
+        examples=("coordinator import-etcd --from https://10.0.0.9:2379 etcd.db",),
     )
     import_etcd.add_arguments(importer)
     reset = commands.add_parser(
@@ -177,6 +182,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         config = settings_of(arguments, os.environ)
         if arguments.command == "config":
             return _show(config, arguments.origin)
+        _refuse_ignored_members(config)
         return serve(config)
     except ConfigError as error:
         for problem in error.problems:
@@ -186,6 +192,16 @@ def main(argv: Sequence[str] | None = None) -> int:
         # The reader closed the pipe: discard all further output, including the flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 128 + signal.SIGPIPE
+
+
+def _refuse_ignored_members(config: Config) -> None:
+    """Refuse to create a separate cluster despite the variable that `member add` prints."""
+    discovers = config.discovery or config.discovery_endpoints or config.discovery_srv
+    is_alone = config.engine == RAFT and not (config.initial_cluster or discovers)
+    is_new = not os.path.exists(os.path.join(config.data_dir, "state.db"))
+    if is_alone and is_new and os.environ.get("ETCD_INITIAL_CLUSTER"):
+        problem = "ETCD_INITIAL_CLUSTER is set, but this member does not read it"
+        raise ConfigError([f"{problem}: pass --initial-cluster to join that cluster, or unset it"])
 
 
 def _show(config: Config, with_origin: bool) -> int:
@@ -261,11 +277,10 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     _tune_collector()  # Collection stays on, because startup may retry connections indefinitely.
     from coordinator.net.peers.errors import CannotListenForPeers
     from coordinator.node.cluster_view import MemberRemoved, MembershipEnded
-    from coordinator.node.membership.bootstrap import CannotJoin
     from coordinator.server.server import CannotListen
     from coordinator.storage.errors import StorageError
 
-    expected = (CannotJoin, CannotListen, CannotListenForPeers, ConfigError, MembershipEnded)
+    expected = (CannotListen, CannotListenForPeers, ConfigError, MembershipEnded)
     # The log writer thread needs the GIL often, but only briefly.
     sys.setswitchinterval(0.0001)
     try:

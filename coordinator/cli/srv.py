@@ -2,34 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.node.membership.resolver import DnsFailed, InvalidDomainName, Resolver
 from coordinator.node.membership.srv import srv_urls
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 SERVICES = ("coordinator-client", "etcd-client")
 """Tried in order; the second is queried only if the first has no records."""
 
 
-async def endpoints_of(
-    domain: str, name: str, *, allow_insecure: bool, resolver: Resolver | None = None
-) -> Sequence[str]:
+async def endpoints_of(domain: str, name: str, *, allow_insecure: bool) -> list[str]:
     """Look up the client URLs of a cluster in DNS.
 
     Args:
         domain: The domain of the SRV records.
         name: Suffix of the service name, for several clusters in one domain; may be empty.
         allow_insecure: Whether records without TLS are used.
-        resolver: By default, one that queries the name servers of this machine.
 
     Raises:
         CommandError: There are no such records, or DNS does not answer.
     """
-    resolver = resolver or Resolver()
+    resolver = Resolver()
     suffix = f"-{name}" if name else ""
     kinds = [("-ssl", "https"), *([("", "http")] if allow_insecure else [])]
     failures: list[DnsFailed] = []
@@ -38,7 +30,7 @@ async def endpoints_of(
             names = {f"_{service}{kind}{suffix}._tcp.{domain}": scheme for kind, scheme in kinds}
             urls, failed = await srv_urls(resolver, names)
             if urls:
-                return urls
+                return list(urls)
             failures += failed
     except InvalidDomainName as error:
         raise UsageError(f"--discovery-srv: {domain!r}: {error}") from None

@@ -22,10 +22,7 @@ def boxed(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> list[str]:
     table = [[output.clean(str(cell)) for cell in row] for row in rows]
     widths = [max(len(row[at]) for row in [titles, *table]) for at in range(len(titles))]
     rule = "+".join(("", *("-" * (width + 2) for width in widths), ""))
-    titled = [
-        " " * ((width - len(title)) // 2) + title + " " * ((width - len(title) + 1) // 2)
-        for title, width in zip(titles, widths, strict=True)
-    ]
+    titled = [f"{title:^{width}}" for title, width in zip(titles, widths, strict=True)]
     filled = [[cell.rjust(width) for cell, width in zip(row, widths, strict=True)] for row in table]
     shown = [f"| {' | '.join(row)} |" for row in (titled, *filled)]
     return [rule, shown[0], rule, *shown[1:], *([rule] if table else [])]
@@ -52,20 +49,15 @@ def show(
             cells = (cell if isinstance(cell, int) else str(cell) for cell in row)
             output.say(*map(fields.line, names, cells), "")
     elif sys.stdout.isatty():
-        print_rich(titles, rows)
+        from rich.console import Console
+
+        Console().print(rich_table(titles, rows))
     else:
         output.say(*output.columns(titles, rows))
 
 
-def print_rich(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Print a listing on a terminal, and fold long cells."""
-    from rich.console import Console
-
-    Console().print(rich_table(titles, rows))
-
-
 def rich_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> Table:
-    """Format a listing for a terminal."""
+    """Format a listing for a terminal, with long cells folded."""
     from rich import box
     from rich.table import Table
     from rich.text import Text

@@ -34,14 +34,9 @@ def safe_message(text: str) -> str:
     return escape_controls(mask_passwords(text))
 
 
-def is_terminal() -> bool:
-    """Return whether standard output is a terminal."""
-    return sys.stdout.isatty()
-
-
 def write(data: bytes) -> None:
     """Write raw data to standard output, and flush; on a terminal it is escaped."""
-    if is_terminal():
+    if sys.stdout.isatty():
         data = escape_controls(data.decode("utf-8", "backslashreplace")).encode()
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()

@@ -5,19 +5,10 @@ from __future__ import annotations
 import argparse
 import re
 
-from coordinator.cli.errors import UsageError
+from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
+from coordinator.durations import parse_seconds
+from coordinator_sdk.files import text_of
 
-_DURATION = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h|d)")
-_UNIT_SECONDS = {
-    "ns": 1e-9,
-    "us": 1e-6,
-    "µs": 1e-6,
-    "ms": 1e-3,
-    "s": 1.0,
-    "m": 60.0,
-    "h": 3600.0,
-    "d": 86_400.0,
-}
 _ID_MAX = (1 << 63) - 1
 _SECONDS_MAX = 1e13
 """Longer than any real duration, and short enough for a `timedelta` and for 64-bit milliseconds."""
@@ -25,14 +16,10 @@ _SECONDS_MAX = 1e13
 
 def seconds(text: str) -> float:
     """Parse a duration such as ``5s``, ``1m30s`` or ``7d``; a bare number is seconds."""
-    total, at = 0.0, 0
-    if re.fullmatch(r"\d+(\.\d*)?", text):
-        total, at = float(text), len(text)
-    while match := _DURATION.match(text, at):
-        total += float(match[1]) * _UNIT_SECONDS[match[2]]
-        at = match.end()
-    if not text or at != len(text):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a duration, such as 5s, 100ms or 7d")
+    try:
+        total = float(text) if re.fullmatch(r"\d+(\.\d*)?", text) else parse_seconds(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text!r} is {error}") from None
     if total > _SECONDS_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is too long for a duration")
     return total
@@ -83,3 +70,11 @@ def hexadecimal(text: str, name: str) -> int:
     if not re.fullmatch(r"[0-9a-fA-F]+", text) or int(text, 16) > _ID_MAX:
         raise UsageError(f"{name}: {text!r} is not a hexadecimal number from 0 to {_ID_MAX:x}")
     return int(text, 16)
+
+
+def input_line(data: bytes) -> str:
+    """Decode a line of standard input. Invalid UTF-8 becomes surrogates, as in an argument."""
+    try:
+        return text_of(data, "surrogateescape").removesuffix("\n").removesuffix("\r")
+    except ValueError as error:
+        raise CommandError(f"standard input: {error}", BAD_INPUT) from None

@@ -222,6 +222,16 @@ def _exposure_problems(config: Config) -> Iterator[str]:
             )
 
 
+def is_behind_proxy(config: Config) -> bool:
+    """Return whether a member listens only on loopback, unprotected, but has a public name."""
+    if config.insecure_open or any(_exposed(config.listen_client_urls)):
+        return False
+    if config.client_cert_auth and all(u.startswith("https:") for u in config.listen_client_urls):
+        return False
+    names = [host for host in config.allowed_hosts if host not in ("localhost", "127.0.0.1")]
+    return bool(names) or any(_exposed(config.advertise_client_urls))
+
+
 def _exposed(urls: tuple[str, ...]) -> Iterator[tuple[str, Address]]:
     """Yield the valid URLs that other machines can reach, each with its parsed address."""
     for url in urls:
@@ -254,9 +264,4 @@ def _discovery_problems(config: Config) -> Iterator[str]:
             f"{ways_in_use[-1]}: applies only to a new cluster, and cannot be used with "
             "--initial-cluster-state existing"
         )
-    initial_names = {entry.partition("=")[0].strip() for entry in config.initial_cluster.split(",")}
-    if config.initial_cluster_state == "auto" and len(initial_names - {""}) < 2:
-        # A sole first member has nobody to ask whether the cluster already exists.
-        rule = "needs --initial-cluster with at least two members; for one, use new or existing"
-        yield problem("initial-cluster-state", "auto", rule)
     yield from _url_problems("discovery-endpoints", config.discovery_endpoints)

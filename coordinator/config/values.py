@@ -7,6 +7,8 @@ import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from coordinator.durations import parse_seconds
+
 HOUR_MS = 3_600_000
 
 
@@ -18,14 +20,8 @@ def duration_ms(text: str) -> int:
     """
     if re.fullmatch(r"[0-9]{1,15}", text):
         return int(text)
-    text = text.lower()
-    if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,6})?(ms|s|m|h|d))+", text):
-        raise ValueError(
-            "expected a number of milliseconds, or a duration such as 100ms, 1.5s, 5m, 1h30m or 7d"
-        )
-    units = {"ms": 1, "s": 1000, "m": 60_000, "h": HOUR_MS, "d": 24 * HOUR_MS}
-    parts = re.findall(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)", text)
-    return sum(round(float(number) * units[unit]) for number, unit in parts)
+    seconds = parse_seconds(text.lower())
+    return max(round(seconds * 1000), 1) if seconds else 0
 
 
 def size_bytes(text: str) -> int:

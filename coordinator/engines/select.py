@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.engines.shared.core.ports import LogRefused
@@ -14,9 +14,6 @@ if TYPE_CHECKING:
     from coordinator.config import Config
     from coordinator.engines.shared.core.ports import SharedLog
     from coordinator.node.engine import Engine
-
-LOGS: Final = {"etcd": "engines.etcd", "postgres": "engines.postgres"}
-"""The package of each shared-log engine; imported only when used."""
 
 
 def engine_of(config: Config) -> Engine:
@@ -39,7 +36,7 @@ def shared_log_of(config: Config) -> SharedLog | None:
     """
     if config.engine == "raft":
         return None
-    package = import_module(f"coordinator.{LOGS[config.engine]}")
+    package = import_module(f"coordinator.engines.{config.engine}")  # Imported only when used.
     try:
         log: SharedLog = package.open_log(config)
     except LogRefused as error:

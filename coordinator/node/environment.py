@@ -76,6 +76,8 @@ class DiskDirectory:
         self._on_commit = commit_times.observe if commit_times is not None else None
         self._on_sync = sync_times.observe if sync_times is not None else None
         self.create_identity = directory.create_identity
+        self.contest = directory.contest
+        self.refuse_if_contested = directory.refuse_if_contested
         self.close = directory.close
 
     @property

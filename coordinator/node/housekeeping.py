@@ -5,7 +5,6 @@ The decisions depend only on the state and the time; the node asks on every tick
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coordinator.state.keyspace.ages import RevisionAges
@@ -17,21 +16,6 @@ if TYPE_CHECKING:
     from coordinator.state.machine.machine import Machine
 
 
-@dataclass(frozen=True, slots=True)
-class HistoryRetention:
-    """How much history to keep; 0 means without limit.
-
-    Attributes:
-        age_ms: Revisions younger than this are kept.
-        revisions: Number of recent revisions to keep.
-        history_bytes: History beyond this is compacted, whatever its age.
-    """
-
-    age_ms: int = 3_600_000
-    revisions: int = 0
-    history_bytes: int = 512 << 20
-
-
 class Housekeeping:
     """Decides periodically how far to compact the history."""
 
@@ -39,10 +23,9 @@ class Housekeeping:
     PAUSE_WHEN_FULL_MS = 2000
     """Shorter pause at the quota: one halving of the history may free nothing."""
 
-    def __init__(self, machine: Machine, retention: HistoryRetention, quota_bytes: int) -> None:
+    def __init__(self, machine: Machine, config: Config) -> None:
         self._machine = machine
-        self._retention = retention
-        self._quota_bytes = quota_bytes
+        self._config = config
         self._last_ms: int | None = None
         self._counted_ms: int | None = None
         keyspace = machine.keyspace
@@ -50,14 +33,6 @@ class Housekeeping:
             # A state from before release 0.9 has only timestamps to tell the ages by.
             present = machine.clock_ms, keyspace.revision
             keyspace.ages = RevisionAges([*keyspace.times.samples(), present])
-
-    @classmethod
-    def of(cls, machine: Machine, config: Config) -> Housekeeping:
-        """Create one with the retention and quota of the settings."""
-        retention = HistoryRetention(
-            config.auto_compaction_age_ms, config.auto_compaction_revisions, config.history_bytes
-        )
-        return cls(machine, retention, config.quota_backend_bytes)
 
     def due(
         self, now_ms: int, wall_ms: int = 0, *, is_leader: bool = True
@@ -79,8 +54,8 @@ class Housekeeping:
             return []
         self._last_ms = now_ms
         commands: list[tuple[object, str]] = []
-        if self._machine.quota_bytes != self._quota_bytes:
-            commands.append((QuotaSet(self._quota_bytes), "configuration"))
+        if self._machine.quota_bytes != self._config.quota_backend_bytes:
+            commands.append((QuotaSet(self._config.quota_backend_bytes), "configuration"))
         target = self.target(wall_ms)
         if target > keyspace.compact_revision:
             commands.append((Compact(target), "automatic"))
@@ -88,14 +63,14 @@ class Housekeeping:
 
     def target(self, wall_ms: int = 0) -> int:
         """Return the revision to compact to; 0 if no compaction is needed."""
-        machine, keep = self._machine, self._retention
+        machine, config = self._machine, self._config
         keyspace = machine.keyspace
         targets = [0]
-        if keep.age_ms:
-            by_timestamp = keyspace.times.revision_at(machine.clock_at(wall_ms) - keep.age_ms)
-            targets.append(min(by_timestamp, keyspace.ages.older_than(keep.age_ms)))
-        if keep.revisions:
-            targets.append(keyspace.log.count_back(keep.revisions))
-        if 0 < keep.history_bytes < keyspace.history_bytes or machine.is_at_quota:
+        if age_ms := config.auto_compaction_age_ms:
+            by_timestamp = keyspace.times.revision_at(machine.clock_at(wall_ms) - age_ms)
+            targets.append(min(by_timestamp, keyspace.ages.older_than(age_ms)))
+        if revisions := config.auto_compaction_revisions:
+            targets.append(keyspace.log.count_back(revisions))
+        if 0 < config.history_bytes < keyspace.history_bytes or machine.is_at_quota:
             targets.append(keyspace.middle_revision)
         return min(max(targets), keyspace.revision)

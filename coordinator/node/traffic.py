@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.errors import (
     Exhausted,
@@ -13,9 +13,8 @@ from coordinator_sdk.errors import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from coordinator.replica.effects import Proposal
+    from coordinator.replica.effects import Done
+    from coordinator.state.machine.requests import Outcome
 
 SERVER_ERRORS: Final = (Unavailable, OutcomeUnknown, Exhausted, Internal)
 """The errors that count. The others, such as a missing key, are ordinary answers."""
@@ -44,24 +43,14 @@ class Traffic:
         if isinstance(error, SERVER_ERRORS):
             self.errors += 1
 
-    def time(self, proposals: list[Proposal]) -> None:
-        """Time the first of some proposals that share their batch callback, if they have one."""
+    def timed(self, done: Done) -> Done:
+        """Wrap the callback of a write, so that the time from now until its outcome is counted."""
         self.wants_sample = False
-        running = [perf_counter()]
+        began = perf_counter()
 
-        def timed(callback: Callable[[Any], None]) -> Callable[[Any], None]:
-            def answer(outcome: Any) -> None:
-                if running:
-                    self.timed_writes += 1
-                    self.timed_write_seconds += perf_counter() - running.pop()
-                callback(outcome)
+        def answer(outcome: Outcome) -> None:
+            self.timed_writes += 1
+            self.timed_write_seconds += perf_counter() - began
+            done(outcome)
 
-            return answer
-
-        first = proposals[0]
-        if first.done is not None:
-            first.done = timed(first.done)
-        if first.answer_all is not None:
-            answer_all = timed(first.answer_all)
-            for proposal in proposals:
-                proposal.answer_all = answer_all
+        return answer

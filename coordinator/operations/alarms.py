@@ -138,7 +138,8 @@ async def set_alarm(connection: Responder, member: int, alarm: str, is_raised: b
 def _revision_at(connection: Connection, id: int, op: RevisionAt) -> None:
     node = connection.node
     times, revision = node.keyspace.times, node.revision
-    if op.clock_ms:
+    # The index has only the first revision of each second, but no revision is newer than the clock.
+    if op.clock_ms and op.clock_ms < node.machine.clock_ms:
         revision = min(times.revision_at(op.clock_ms), revision)
     now_ms = round(time.time() * 1000)
     clock_ms = times.clock_of(revision) if revision else 0

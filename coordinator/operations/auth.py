@@ -13,6 +13,7 @@ from msgspec import Struct
 from coordinator.api.checks import TEXT_BYTES_MAX, refuse_controls
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_count, invalid
+from coordinator.api.item_limits import CERTIFICATE_NAMES_MAX
 from coordinator.api.login.authentication import Authenticator, now_ms
 from coordinator.api.login.authorization import authorize, check_credential
 from coordinator.api.login.caller import Caller
@@ -52,7 +53,6 @@ from coordinator_sdk.protocol.auth import (
     UserListResult,
 )
 
-CERTIFICATE_NAMES_MAX = 64
 SECRET = re.compile(r"[A-Za-z0-9_-]{43,128}")
 """The form of an API key's secret, if the client chooses it."""
 
@@ -66,16 +66,7 @@ _REFUSED = (NotFound, Conflict)
 
 def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
     """Return the operations of users, roles and API keys by request type."""
-    return {
-        **_auth_operations(authenticator),
-        **_user_operations(authenticator),
-        **_role_operations(),
-        **role_rules.operations(),
-        **_key_operations(),
-    }
-
-
-def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
+    hashes = partial(_hash_password, authenticator)
     return {
         auth.AuthEnable: Change(
             admit=_admit_enable,
@@ -88,7 +79,7 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
         ),
         auth.AuthInit: Change(
             _check_secret,
-            prepare_secrets=partial(_hash_password, authenticator),
+            prepare_secrets=hashes,
             route=Route(
                 "POST /auth/init", "Add root and enable authentication", raises=(Conflict,)
             ),
@@ -104,12 +95,6 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
             authorizes_itself=True,
             checks_fields=True,
         ),
-    }
-
-
-def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
-    hashes = partial(_hash_password, authenticator)
-    return {
         auth.UserAdd: Change(
             _check_secret,
             prepare_secrets=hashes,
@@ -117,7 +102,7 @@ def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
                 "POST /users",
                 "Add a user",
                 status=201,
-                raises=(AlreadyExists,),
+                raises=(AlreadyExists, Conflict),
                 example={"user": "deployer", "no_password": True},
             ),
         ),
@@ -151,11 +136,6 @@ def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
                 "DELETE /users/{user}/roles/{role}", "Revoke a role from a user", raises=_REFUSED
             ),
         ),
-    }
-
-
-def _role_operations() -> dict[type[Any], Operation]:
-    return {
         auth.RoleAdd: Change(
             _check_role,
             route=Route(
@@ -191,11 +171,7 @@ def _role_operations() -> dict[type[Any], Operation]:
                 example=_EXAMPLE_PERMISSION,
             ),
         ),
-    }
-
-
-def _key_operations() -> dict[type[Any], Operation]:
-    return {
+        **role_rules.operations(),
         auth.ApiKeyCreate: Change(
             _check_secret,
             _choose_key,

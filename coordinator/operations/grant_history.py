@@ -8,6 +8,7 @@ the grants. The audit log and the holder's ticket show who ended a grant, and wh
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -24,7 +25,7 @@ from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol import audit
 from coordinator_sdk.protocol.audit import GrantHistory, GrantHistoryResult, PastGrant
-from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
+from coordinator_sdk.protocol.tickets import _TICKET_AFTER_FAILURE, GRANT_DOMAINS
 
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
@@ -99,13 +100,33 @@ async def _answer(connection: Connection, id: int, op: GrantHistory) -> None:
         for grant, value in zip(shown, values, strict=True)
         if value is not None
     ]
+    if op.domain == "elections":
+        await _mark_failed_terms(node, op, grants)
     result = GrantHistoryResult(grants, node.keyspace.compact_revision, len(newest) > limit)
     connection.answer(id, node.revision, result)
 
 
-def _grants(store: Space, op: GrantHistory) -> Iterator[_Held]:
-    """Yield the grants of one object, from the history of its holder records."""
-    start, end = systemkey.children(op.namespace, op.domain, "holder", op.name)
+async def _mark_failed_terms(node: Node, op: GrantHistory, terms: list[PastGrant]) -> None:
+    """A leader that fails resigns like any other, but the SDKs mark its next candidacy."""
+    store = node.keyspace.stores[SYSTEM]
+    records = chain(_grants(store, op), _grants(store, op, "waiter"))
+    candidacies = await newest_in_turns(
+        node, records, HOLDERS_PER_TURN, 0, HOLDERS_PER_TURN, key=lambda grant: grant[:2]
+    )
+    for term in terms:
+        if term.ending != audit.RELEASED or not candidacies or term.token < candidacies[-1].token:
+            continue
+        own = [each for each in candidacies if each.session == term.session]
+        following = [each.record for each in own if each.token > term.ended_revision][-1:]
+        values = await values_of(node, following)
+        if any(value and _TICKET_AFTER_FAILURE.encode() in value for value in values):
+            term.ending = audit.FAILED
+            term.account = _describe_ending(term)
+
+
+def _grants(store: Space, op: GrantHistory, kind: str = "holder") -> Iterator[_Held]:
+    """Yield the grants of one object, or its waiters, from the history of their records."""
+    start, end = systemkey.children(op.namespace, op.domain, kind, op.name)
     for keys in store.all_chunks(start, end, 100):
         for key in keys:
             yield from _of_record(store, key)
@@ -173,6 +194,7 @@ def _describe_ending(grant: PastGrant) -> str:
         audit.REPLACED: f"taken away{because}",
         audit.CLOSED: f"its session was ended{by}" if by else "its program ended",
         audit.EXPIRED: "its program was not heard of any more",
+        audit.FAILED: "its function failed",
     }[grant.ending]
 
 
@@ -190,9 +212,4 @@ async def _value_at(node: Node, key: bytes, revision: int) -> bytes | None:
 
 def _versions(node: Node, key: bytes) -> list[KeyValue | Version]:
     """Return all kept versions of a record, the newest last."""
-    store = node.keyspace.stores[SYSTEM]
-    states: list[KeyValue | Version] = [
-        version for version in store.history.get(key, ()) if version.version
-    ]
-    live = store.live.get(key)
-    return states if live is None else [*states, live]
+    return [each for each in node.keyspace.stores[SYSTEM].versions(key) if each.version]

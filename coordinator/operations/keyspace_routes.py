@@ -54,10 +54,10 @@ Limit = Annotated[
 # ---------------------------------------------------------------- raw bytes of path and query
 
 
-def path_key(request: Request, prefix: bytes = b"/v1/kv/") -> bytes:
+def path_key(request: Request) -> bytes:
     """Decode the key in a path: percent-encoding carries any byte."""
     raw: bytes = request.scope["raw_path"]
-    return unquote_to_bytes(raw.removeprefix(prefix))
+    return unquote_to_bytes(raw.removeprefix(b"/v1/kv/"))
 
 
 def query_bytes(request: Request, name: str) -> bytes | None:

@@ -45,5 +45,5 @@ async def largest(
     await totals.catch_up()
     authorize(node, caller, ClusterStatus())  # Permissions may have changed meanwhile.
     text = render_largest(totals.tallies, space_parts(node.machine), count)
-    text += render_by_name(node, count)
+    text += render_by_name(node, count) + request.app.state.monitor.render_filling_groups()
     return Response(text, 200, {"cache-control": "no-store"}, CONTENT_TYPE)

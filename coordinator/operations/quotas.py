@@ -9,7 +9,7 @@ from coordinator.api.checks import check_name
 from coordinator.api.login.authorization import authorize
 from coordinator.api.registry import Change, Live, Operation
 from coordinator.api.route import Route
-from coordinator.state.quotas.commands import subject_of
+from coordinator.state.machine.quota_commands import subject_of
 from coordinator.state.quotas.rules import may_see_namespace, may_see_prefix
 from coordinator_sdk.errors import Conflict, Exhausted
 from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove, UsageList, UsageListResult

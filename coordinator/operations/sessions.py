@@ -16,7 +16,7 @@ from coordinator.api.reading import View, joined, lease_times, read_long
 from coordinator.api.registry import Change, ListQuery, Live, Operation, chosen_id
 from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_lease
-from coordinator.state.keyspace import SYSTEM, USER
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.sessions import records
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, SessionNotFound
@@ -93,10 +93,7 @@ async def _get(titles: Titles, connection: Connection, id: int, op: SessionGet) 
     node = connection.node
     record = node.keyspace.get(SYSTEM, records.key(op.session))
     if record is None:
-        raise SessionNotFound(
-            f"session {op.session:016x} does not exist or has ended",
-            session=f"{op.session:016x}",
-        )
+        raise records.not_found(op.session)
     (info,) = await read_long(node, lambda view: joined(_infos(titles, view, [record])))
     (info.remaining_ms,) = await lease_times(node, [op.session])
     lease = node.keyspace.leases.get(op.session)

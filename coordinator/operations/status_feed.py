@@ -55,22 +55,8 @@ class StatusFeed:
         self.dispatcher: Dispatcher | None = None
         self.watchers: dict[StatusStream, None] = {}
         self._next_at = 0.0
-        self._own_status = ClusterStatusResult(
-            cluster=0,
-            member=0,
-            name="",
-            version="",
-            leader=0,
-            role="",
-            term=0,
-            index=0,
-            applied_index=0,
-            revision=0,
-            compact_revision=0,
-            live_keys=0,
-            bytes_used=0,
-            bytes_quota=0,
-        )
+        self._own_status: ClusterStatusResult | None = None
+        """Taken with the statuses of the others, from the first watcher on."""
         self._is_sample_pending = False
         self._last_view: tuple[int, int, int] = (0, 0, 0)
         self._leader_seen_at = self._clock()

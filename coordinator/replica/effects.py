@@ -31,7 +31,6 @@ is proposed at most this much later. The gap to the promised ten seconds allows 
 
 Done = Callable[[Outcome], None]
 ReadDone = Callable[[CoordinatorError | None], None]
-AnswerBatch = Callable[[list[tuple[int, int, Any]]], None]
 PlacedCallback = Callable[[int, int, CoordinatorError | None], None]
 OnEvents = Callable[[int, Events], Iterator[None] | None]
 
@@ -59,9 +58,6 @@ class Proposal(Struct, gc=False):
     """Whether an earlier try may be in the log. It has a request id, so it can be tried again."""
     until_ms: int = 0
     """Deadline for forwarding and proposing it, on this member's clock; 0 for none."""
-    answer_all: AnswerBatch | None = None
-    """Batch callback, for plain commands that a client sent together. It may be called instead of
-    ``done``, with (sequence, revision, result) of each. Proposals that share it are adjacent."""
 
 
 def envelope_of(proposal: Proposal, clock_ms: int) -> Envelope[Any]:

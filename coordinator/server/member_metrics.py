@@ -196,7 +196,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     metrics.histograms(
         "coordinator_request_duration_seconds",
-        "Request latency; only the first put in a batch is timed.",
+        "Request latency.",
         serving.dispatcher.times.read,
         ("operation",),
     )

@@ -93,7 +93,7 @@ class Serving:
         }
         self.params = ParamsReader(dispatcher.operations, limits.txn_ops)
         self.websockets: dict[WebSocketConnection, None] = {}
-        self.http_streams: dict[StreamedAnswer, QuotaUse | None] = {}
+        self.http_streams: dict[StreamedAnswer, QuotaUse] = {}
         self.large_change_budget = dispatcher.large_change_budget
         self.partial_requests = PartialRequests(limits.unfinished_bytes, self.large_change_budget)
         self.credentials: list[TlsCredentials] = []
@@ -140,7 +140,7 @@ class Serving:
         """Notify the remaining clients that there is a leader again."""
         for stream in list(self.http_streams):
             stream.report_no_leader(0)
-        self._notify_all(lambda websocket: websocket.announce())
+        self._notify_all(lambda websocket: websocket.output.announce())
 
     def _notify_all(self, notify: Callable[[WebSocketConnection], None]) -> None:
         """Notify all clients of a lost or found leader, in turns; an earlier notice is outdated."""

@@ -40,6 +40,11 @@ def reserve_bytes(quota_bytes: int) -> int:
     return max(quota_bytes // RESERVE_QUOTA_SHARE, RESERVE_BYTES_MIN)
 
 
+def room_bytes(quota_bytes: int) -> int:
+    """Return by how much other writes may exceed a quota that messages have filled."""
+    return reserve_bytes(quota_bytes) // BESIDE_MESSAGES_RESERVE_SHARE
+
+
 def has_room_beside_messages(
     quota_bytes: int, live_bytes: int, message_bytes: int, progress_bytes: int
 ) -> bool:
@@ -51,8 +56,7 @@ def has_room_beside_messages(
         return False
     # Messages alone exceed the quota after a large last one, or after the quota was lowered.
     excess_bytes = max(0, message_bytes - quota_bytes)
-    room_bytes = reserve_bytes(quota_bytes) // BESIDE_MESSAGES_RESERVE_SHARE
-    return live_bytes - excess_bytes < quota_bytes + room_bytes
+    return live_bytes - excess_bytes < quota_bytes + room_bytes(quota_bytes)
 
 
 def session_bytes(quota_bytes: int, *, is_root: bool) -> int:

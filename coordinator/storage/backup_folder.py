@@ -97,7 +97,7 @@ def own_backups(
 ) -> list[ScheduledBackup]:
     """Return the backups that a cluster at this revision can have made, oldest first.
 
-    A cluster that is created again with the same flags has the same id, but its revisions start
+    A cluster that a release before 0.15 created again has the same id, but its revisions started
     over. Backups dated in the future come first, so one of this revision and time is always last.
     """
     return sorted(

@@ -80,20 +80,17 @@ def read_history(path: Path) -> BackupHistory:
     facts = select_meta(path)
     if "keyspace" not in facts:
         raise StateDamaged(f"{path} is not a backup, or is an empty one")
-    revision, compact_revision, *_ = decode_meta(facts["keyspace"])
+    revision, compact_revision, _, _, *origin = decode_meta(facts["keyspace"])
     times = [(int(clock_ms), int(at)) for clock_ms, at in facts.get("times", ())]
-    saved_ms, cluster_id = int(facts.get("saved_ms", 0)), int(facts.get("cluster_id", 0))
-    saved_revision = int(facts.get("saved_revision", 0))
-    first = first_cluster_id(facts)
     return BackupHistory(
         path=path,
-        cluster_id=cluster_id,
-        saved_ms=saved_ms,
+        cluster_id=int(facts.get("cluster_id", 0)),
+        saved_ms=int(facts.get("saved_ms", 0)),
         revision=revision,
-        compact_revision=compact_revision,
+        compact_revision=max([compact_revision, *origin]),
         times=times,
-        saved_revision=saved_revision,
-        first_cluster_id=first,
+        saved_revision=int(facts.get("saved_revision", 0)),
+        first_cluster_id=first_cluster_id(facts),
     )
 
 

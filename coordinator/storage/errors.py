@@ -9,6 +9,7 @@ Imports nothing. The tree is ordered by what the caller has to do about it:
     ├─ StorageDamaged     rebuild: data that was once durable cannot be read back
     │  ├─ LogDamaged      … the log, with file and offset
     │  ├─ StateDamaged    … the state database
+    │  │  ├─ VersionDamaged  … one stored version; only what needs that version fails
     │  │  └─ MetadataDamaged … its metadata, without which a member cannot take part at all
     │  └─ ArchiveDamaged  … a snapshot stream or a backup file
     ├─ HistoryGone        ask for a revision that exists
@@ -78,6 +79,23 @@ class StateDamaged(StorageDamaged):
     """The state database cannot be read, or contradicts itself."""
 
 
+class VersionDamaged(StateDamaged):
+    """A stored version of a key does not match its checksum, or cannot be found.
+
+    Attributes:
+        revision: The revision of that version.
+    """
+
+    def __init__(self, key: bytes | None, revision: int) -> None:
+        which = "some key at or before" if key is None else f"key {key!r:.200} at"
+        super().__init__(
+            f"the stored version of {which} revision {revision} is damaged: use "
+            "another member or backup, and replace this member. On a single server, write the key "
+            "again, and discard the history with `coordctl compaction`"
+        )
+        self.revision = revision
+
+
 class MetadataDamaged(StateDamaged):
     """Metadata of the state database was altered, such as the applied index or the voters.
 
@@ -104,18 +122,11 @@ class DirectoryRefused(StorageError):
 
 
 class DirectoryInUse(DirectoryRefused):
-    """Another process holds the lock of the data directory.
-
-    Attributes:
-        path: The data directory.
-        pid: Process id of the holder; 0 if it is not known.
-    """
+    """Another process holds the lock of the data directory; `pid` is 0 if it is not known."""
 
     def __init__(self, path: str, pid: int) -> None:
         holder = f"process {pid}" if pid else "another process"
         super().__init__(f"data directory {path} is in use by {holder}; stop it first")
-        self.path = path
-        self.pid = pid
 
 
 class DirectoryForeign(DirectoryRefused):
@@ -123,17 +134,10 @@ class DirectoryForeign(DirectoryRefused):
 
 
 class SchemaTooNew(DirectoryRefused):
-    """The state database, or another file, was written by a newer release.
-
-    Attributes:
-        revision: Schema or format revision of the file.
-        newest: The newest one this release knows.
-    """
+    """The state database, or another file, was written by a newer release."""
 
     def __init__(self, path: str, revision: str, newest: str) -> None:
         super().__init__(
             f"{path} has revision {revision}, but this release supports only up to {newest}; "
             "start the newer release again, or restore a backup taken before the upgrade"
         )
-        self.revision = revision
-        self.newest = newest

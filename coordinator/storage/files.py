@@ -19,6 +19,8 @@ from coordinator.storage.errors import DiskFull, StorageError, StorageFailed
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
 
+UNSUPPORTED_ERRNOS: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.ENOTTY})
+"""The errors with which a file system says that it lacks a kind of sync; no write has failed."""
 _NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 
@@ -117,7 +119,12 @@ class DiskFiles:
             """See `Files.sync_data`; on macOS, fsync alone does not flush the disk's cache."""
             import fcntl
 
-            fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
+            try:
+                fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
+            except OSError as error:
+                if error.errno not in UNSUPPORTED_ERRNOS:
+                    raise
+                os.fsync(fd)  # A network file system, such as SMB, offers nothing stronger.
 
         def sync(self, fd: int) -> None:
             """See `Files.sync`."""

@@ -7,6 +7,8 @@ Layout:
     log/*.log       the Raft log, with term and vote
     log/spare       the preallocated next segment of the log
     state.db        the state database, updated asynchronously from the log
+    contested       only if another cluster has this member's address; says what to do
+    forced          only while --force-new-cluster has been applied, and not yet been omitted
     backup.tmp      a backup while it is being made
     tls/            self-generated certificates; may exist before anything else
 
@@ -53,6 +55,7 @@ _STATE: Final = "state.db"
 _IDENTITY: Final = "identity"
 _BACKUP: Final = "backup.tmp"
 _TLS: Final = "tls"
+_CONTESTED: Final = "contested"
 REPLICA: Final = "replica"
 """The name of the identity file in the directory of a replica on a shared log."""
 _OWN_NAMES: Final = (_LOCK, _LOG, _STATE, "lost+found")
@@ -184,6 +187,18 @@ class DataDirectory:
         except BaseException:
             self.format = former
             raise
+
+    def contest(self, reason: str) -> None:
+        """Record durably why this member must not serve again; see `refuse_if_contested`."""
+        with os_errors(f"writing to {self.path}"):
+            write_file(self._files, str(self.path), _CONTESTED, reason.encode())
+
+    def refuse_if_contested(self) -> None:
+        """Raise `DirectoryForeign` with the reason that `contest` has recorded, if any."""
+        if _CONTESTED in self._files.names(str(self.path)):
+            path = self.path / _CONTESTED
+            reason = read_file(self._files, str(path)).decode(errors="replace")
+            raise DirectoryForeign(f"{reason}, and delete {path}")
 
     def require(self) -> MemberIdentity:
         """Return the identity.

@@ -40,12 +40,15 @@ class ResetRequest(msgspec.Struct, frozen=True):
         password_hash: The hash of the new password.
         expires_ms: Unix time from which it is ignored, because the command has stopped waiting.
         author: The user of the operating system who asks.
+        init_cluster: The hexadecimal id of the cluster in which to also create root and enable
+            authentication; empty for a reset.
     """
 
     id: str
     password_hash: str
     expires_ms: int
     author: str
+    init_cluster: str = ""
 
 
 class ResetResult(msgspec.Struct, frozen=True):

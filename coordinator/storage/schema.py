@@ -57,6 +57,10 @@ versions: Final = Table(
 
 `sub` numbers the changes within a revision; `space` is 0 for user keys."""
 
+stored_versions: Final = versions.to_metadata(MetaData())
+"""The same table with the column that `checksums.py` adds; it is not replicated."""
+stored_versions.append_column(Column("checksum", Integer))
+
 meta: Final = Table(
     "meta",
     metadata,

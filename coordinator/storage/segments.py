@@ -355,7 +355,6 @@ def open_segments(
     files: Files,
     directory: str,
     *,
-    create: bool = True,
     segment_bytes: int = SEGMENT_BYTES,
     first_segment_bytes: int = FIRST_SEGMENT_BYTES,
     random_bytes: Callable[[int], bytes] = os.urandom,
@@ -365,8 +364,6 @@ def open_segments(
     Args:
         files: The disk.
         directory: Where the segments are; its parent must exist.
-        create: Whether to start a new log if there is none. Pass False where one must exist: a
-            member that has voted must not start with an empty log.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log; small, so that a first start is
             quick.
@@ -381,7 +378,7 @@ def open_segments(
         files.make_directory(directory)
         state = recover(files, directory)
         if state is None:
-            if not create or _SPARE in files.names(directory):
+            if _SPARE in files.names(directory):
                 raise LogDamaged(f"{directory}/{segment.segment_name(1)}", 0, "the log is missing")
             _create_log(files, directory, first_segment_bytes, random_bytes)
             state = recover(files, directory)

@@ -20,7 +20,7 @@ from typing import Final
 from sqlalchemy import exc, insert
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from coordinator.storage import schema
+from coordinator.storage import checksums, schema
 from coordinator.storage.bulk import insert_sql
 from coordinator.storage.engine import open_engine, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import ArchiveDamaged, StateDamaged
@@ -110,17 +110,21 @@ class SnapshotInstaller:
             await connection.exec_driver_sql("BEGIN")
             for statement in schema.create_statements():
                 await connection.execute(statement)
+            await connection.exec_driver_sql(checksums.ADD_COLUMN)
             if header.facts:
                 facts = [{"name": name, "value": value} for name, value in header.facts.items()]
                 await connection.execute(insert(schema.meta), facts)
         return connection
 
     async def _insert(self, connection: AsyncConnection, part: SnapshotRows) -> None:
-        statement = insert_sql(schema.metadata.tables[part.table])
+        table = schema.metadata.tables[part.table]
         rows = [tuple(row) for row in part.rows]
         try:
-            await connection.exec_driver_sql(statement, rows)
-        except (*_INVALID_ROW_ERRORS, OverflowError) as error:
+            if table is schema.versions:
+                table = schema.stored_versions
+                rows = [(*row, checksums.checksum(row)) for row in rows]
+            await connection.exec_driver_sql(insert_sql(table), rows)
+        except (*_INVALID_ROW_ERRORS, OverflowError, IndexError, TypeError) as error:
             raise ArchiveDamaged(f"the snapshot has invalid rows: {error}") from None
         except exc.SQLAlchemyError as error:
             raise translate_sqlite(error, f"writing {self._path}") from error

@@ -17,12 +17,12 @@ from itertools import chain
 from operator import itemgetter
 from pathlib import Path
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 
 import msgspec
 from sqlalchemy import event, exc, func, select, text
 
-from coordinator.storage import schema, tables
+from coordinator.storage import checksums, schema, tables
 from coordinator.storage.bulk import LOAD_ROWS, delete_sql, insert_sql, stream_rows
 from coordinator.storage.engine import (
     BUSY_TIMEOUT,
@@ -41,6 +41,7 @@ from coordinator.storage.errors import (
     StateDamaged,
     StorageClosed,
     StorageFailed,
+    VersionDamaged,
 )
 from coordinator.storage.files import os_errors, translate
 from coordinator.storage.migrate import upgrade
@@ -79,8 +80,8 @@ DUMP_BYTES: Final = 256 << 10
 REVISIONS_BYTES: Final = 8 << 20
 """Approximate limit for the values that one `fetch_revisions` reads."""
 
-ROWS_PER_INSERT: Final = 50
-"""Versions per multi-row INSERT, which takes a quarter less time than inserting them one by one."""
+ROWS_PER_INSERT: Final = (110, 10, 1)
+"""The numbers of versions that one INSERT may have. SQLite 3.27 allows 999 parameters."""
 
 READERS_MAX: Final = 4
 """The limit of concurrent queries, each with its own connection and thread; more are queued."""
@@ -92,7 +93,10 @@ _SIZES: Final = text(
 
 _IDS_PER_QUERY: Final = 400
 _SELECT_META: Final = schema.select_all(schema.meta)
-_SELECT_VERSIONS: Final = schema.select_all(schema.versions)
+_SELECT_VERSIONS: Final = schema.select_all(schema.stored_versions)
+_NEXT_VERSION: Final = (
+    "SELECT * FROM versions WHERE (mod_revision, sub) > (?, ?) ORDER BY mod_revision, sub LIMIT 1"
+)
 _ANY_READ: Final = select(1).select_from(schema.meta).limit(1)
 
 encode_meta: Final = msgspec.msgpack.Encoder().encode
@@ -185,9 +189,11 @@ class StateStore:
             StorageFailed: The disk failed.
         """
         await asyncio.to_thread(upgrade, path)
+        await asyncio.to_thread(checksums.add_missing, Path(path))
         await asyncio.to_thread(make_shrinkable, Path(path))
-        # Compiling this statement would otherwise delay requests at the first large write.
-        insert_sql(schema.versions, replaces=True, rows=ROWS_PER_INSERT)
+        # Compiling these statements would otherwise delay requests at the first large write.
+        for count in ROWS_PER_INSERT:
+            insert_sql(schema.stored_versions, replaces=True, rows=count)
         return await cls._open(Path(path), open_engine(Path(path)))
 
     @classmethod
@@ -207,6 +213,9 @@ class StateStore:
             opened.push_async_callback(engine.dispose)
             store._writer = await store._connect()
             opened.push_async_callback(store._writer.close)
+            # This opens the writer's write-ahead file now, while its path is still valid.
+            with sqlite_errors(f"opening {path}"):
+                (await store._writer.execute(_ANY_READ)).close()
             index = (await store.load_meta()).get("applied_index", 0)
             if not isinstance(index, int):
                 raise StateDamaged(f"{store.path} has an invalid applied index: {index!r}")
@@ -215,6 +224,12 @@ class StateStore:
             _guard_connections(engine, store._inodes)
             opened.pop_all()
         return store
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        await self.close()
 
     async def close(self) -> None:
         """Close all connections, upon which SQLite checkpoints its write-ahead file.
@@ -267,11 +282,32 @@ class StateStore:
             async for rows in stream_rows(connection, table, batch_rows):
                 yield rows
 
-    async def load_versions(self, batch_rows: int = LOAD_ROWS) -> AsyncIterator[list[VersionRow]]:
-        """Yield all versions in the order of (mod_revision, sub), in lists of `batch_rows`."""
+    async def load_versions(
+        self, batch_rows: int = LOAD_ROWS, *, verify: bool = True
+    ) -> AsyncIterator[list[VersionRow]]:
+        """Yield all versions in the order of (mod_revision, sub), in lists of `batch_rows`.
+
+        Unlike all other reads, this verifies no value, so that a member with a damaged old value
+        starts. The keyspace verifies its live records by their digest.
+
+        Raises:
+            StateDamaged: With `verify`, the disk has altered another column.
+        """
+        table = schema.stored_versions if verify else schema.versions
         async with self.snapshot() as connection:
-            async for rows in stream_rows(connection, schema.versions, batch_rows):
-                yield rows
+            async for rows in stream_rows(connection, table, batch_rows):
+                yield checksums.verified_index(rows) if verify else rows
+
+    async def verify_versions(self) -> None:
+        """Check all versions against their checksums.
+
+        Raises:
+            VersionDamaged: The disk has altered one.
+        """
+        async with self.snapshot() as connection:
+            table = schema.stored_versions
+            async for rows in stream_rows(connection, table, batch_bytes=DUMP_BYTES):
+                checksums.verified(rows)
 
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
         """Return the values of versions in the order of `ids`; None for deleted versions."""
@@ -282,13 +318,12 @@ class StateStore:
             # With Core's `IN` on pairs, SQLite 3.40 scans all versions. CROSS JOIN prevents that.
             query = (
                 f"WITH wanted(revision, part) AS (VALUES {marks}) "
-                "SELECT mod_revision, sub, value FROM wanted CROSS JOIN versions "
+                "SELECT versions.* FROM wanted CROSS JOIN versions "
                 "ON mod_revision = revision AND sub = part"
             )
             async with self._readers, self._lend() as connection:
                 result = await connection.exec_driver_sql(query, tuple(chain.from_iterable(part)))
-            rows: Sequence[Any] = result.all()
-            values.update(((mod_revision, sub), value) for mod_revision, sub, value in rows)
+            values.update((row[:2], row[VALUE]) for row in checksums.verified(result.all()))
         return [values.get(pair) for pair in ids]
 
     async def fetch_records(self, name: str, keys: Sequence[RecordKey]) -> dict[Any, bytes]:
@@ -313,7 +348,7 @@ class StateStore:
                 Only whole revisions are returned, and at least one if the range has any. To read
                 all, continue after the last row's revision until the result is empty.
         """
-        columns = schema.versions.c
+        columns = schema.stored_versions.c
         in_range = _SELECT_VERSIONS.where(columns.mod_revision.between(first, last))
         value_sizes = in_range.with_only_columns(func.length(columns.value))
         sizes = await self._fetch(value_sizes.limit(limit))
@@ -325,8 +360,15 @@ class StateStore:
                 break
         rows: list[VersionRow] = await self._fetch(in_range.limit(limit + 1))
         if len(rows) > limit and rows[0][0] == rows[-1][0]:
-            return await self._fetch(_SELECT_VERSIONS.where(columns.mod_revision == rows[0][0]))
-        return whole_revisions(rows, limit)
+            rows = await self._fetch(_SELECT_VERSIONS.where(columns.mod_revision == rows[0][0]))
+        if rows := checksums.verified(whole_revisions(rows, limit)):
+            # A row with a damaged revision may have ended the scan in the middle of a revision.
+            async with self._readers, self._lend() as connection:
+                result = await connection.exec_driver_sql(_NEXT_VERSION, rows[-1][:2])
+            row: Any = result.first()
+            if row is not None and not checksums.is_index_intact(row):
+                raise VersionDamaged(key=row[KEY], revision=row[0])
+        return rows
 
     async def dump(
         self, batch_bytes: int = DUMP_BYTES
@@ -339,7 +381,10 @@ class StateStore:
         async with self.snapshot() as connection:
             facts = await connection.execute(_SELECT_META)
             yield str(schema.meta.name), [tuple(row) for row in facts]
-            for table in (schema.versions, *schema.RECORD_TABLES.values()):
+            table = schema.stored_versions
+            async for rows in stream_rows(connection, table, batch_bytes=batch_bytes):
+                yield str(table.name), checksums.verified(rows)
+            for table in schema.RECORD_TABLES.values():
                 async for rows in stream_rows(connection, table, batch_bytes=batch_bytes):
                     yield str(table.name), rows
 
@@ -575,19 +620,27 @@ def _decode_facts(rows: Iterable[Sequence[Any]]) -> dict[str, Any]:
         ) from None
 
 
+def _joined(versions: list[VersionRow], starts: range) -> Iterable[list[Any]]:
+    """Yield the parameters of each INSERT; lazily, so that the database thread does the work."""
+    for start in starts:
+        parameters: list[Any] = []
+        for row in versions[start : start + starts.step]:
+            parameters += row
+            parameters.append(checksums.checksum(row))
+        yield parameters
+
+
 def _statements(
     batch: StateBatch, records: dict[str, tables.Records]
 ) -> Iterable[tuple[str, Iterable[Any]]]:
     """Yield the SQL statements of a batch, each with the rows to run it for."""
-    versions = batch.versions
-    if whole := len(versions) // ROWS_PER_INSERT * ROWS_PER_INSERT:
-        # Each execution of a statement releases the GIL and has to acquire it again.
-        starts = range(0, whole, ROWS_PER_INSERT)
-        # A generator, so that the database thread joins the rows and not the event loop.
-        together = (chain.from_iterable(versions[at : at + ROWS_PER_INSERT]) for at in starts)
-        yield insert_sql(schema.versions, replaces=True, rows=ROWS_PER_INSERT), map(tuple, together)
-    if len(versions) > whole:
-        yield insert_sql(schema.versions, replaces=True), versions[whole:]
+    versions, done = batch.versions, 0
+    # Each execution of a statement releases the GIL, and interrupts the event loop to get it back.
+    for count in ROWS_PER_INSERT:
+        if starts := range(done, len(versions) - count + 1, count):
+            sql = insert_sql(schema.stored_versions, replaces=True, rows=count)
+            yield sql, _joined(versions, starts)
+            done += count * len(starts)
     if batch.drop_versions:
         yield delete_sql(schema.versions), batch.drop_versions
     for name, changed in records.items():

@@ -79,11 +79,6 @@ class SyncQueue:
         self._cut_index = -1  # The index of a cut that is due; -1 for none.
 
     @property
-    def waiting_bytes(self) -> int:
-        """The size of the waiting batches; large only while the disk is full."""
-        return sum(len(batch.piece) for batch in self._waiting)
-
-    @property
     def has_more(self) -> bool:
         """Whether another turn would write something."""
         return bool(self._waiting) and (self.state is not LogState.NO_SPACE or bool(self._take()))

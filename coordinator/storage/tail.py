@@ -1,4 +1,4 @@
-"""Classify the bytes after the last intact record of a log: clean, a torn write, or damage.
+"""Classify the bytes after the last intact record of a log: a torn write, or damage.
 
 A record's space is zero before it is written, nothing else is written until it is durable, and a
 disk writes whole sectors, or at worst a prefix of one. So after a crash, each sector of a record is
@@ -15,10 +15,8 @@ _ZEROS = bytes(65_536)
 
 
 class Tail(Enum):
-    """What follows the last intact record."""
+    """What follows the last intact record, if it is not only zeros."""
 
-    CLEAN = "clean"
-    """Zeros."""
     TORN = "torn"
     """A record that was being written when the machine stopped: it was never acknowledged."""
     STRAY = "stray"
@@ -34,11 +32,9 @@ def classify_tail(image: bytes, offset: int, used: int, header: RecordHeader | N
     Args:
         image: The whole segment.
         offset: The end of the last intact record.
-        used: The end of the last nonzero byte.
+        used: The end of the last nonzero byte, which is beyond `offset`.
         header: The intact header at `offset`, if there is one; its body is not intact.
     """
-    if used <= offset:
-        return Tail.CLEAN
     if header is not None:
         return Tail.TORN if is_torn(image, offset, header) else Tail.ALTERED
     if used - offset <= HEADER_BYTES:

@@ -105,11 +105,6 @@ class LogWriter:
         """Why the log failed, or None."""
         return self._syncs.error
 
-    @property
-    def waiting_bytes(self) -> int:
-        """The size of the batches held back by a full disk; otherwise only an estimate."""
-        return self._syncs.waiting_bytes
-
     def submit(self, batch: LogBatch, callback: BatchCallback, *, reserve: bool = False) -> None:
         """Make a batch durable; returns at once.
 
@@ -317,7 +312,6 @@ def open_log(
     *,
     notify: Notify,
     on_state: Callable[[LogState], None] | None = None,
-    create: bool = True,
     segment_bytes: int = SEGMENT_BYTES,
     first_segment_bytes: int = FIRST_SEGMENT_BYTES,
     space_retry_seconds: float = SPACE_RETRY_SECONDS,
@@ -333,7 +327,6 @@ def open_log(
         notify: Runs a function in the caller's thread, as `loop.call_soon_threadsafe` does. The
             writer thread calls it once per sync, with the function that runs the callbacks.
         on_state: Called in the caller's thread with every new `LogWriter.state`.
-        create: Whether to start a new log if there is none.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log.
         space_retry_seconds: The pause before retrying after a full disk.
@@ -353,7 +346,6 @@ def open_log(
     log, contents = open_segments(
         files or DiskFiles(),
         os.fspath(directory),
-        create=create,
         segment_bytes=segment_bytes,
         first_segment_bytes=first_segment_bytes,
     )

@@ -67,7 +67,7 @@ spec:
       containers:
         - name: coordinator
           # Set this to the image in your registry.
-          image: coordinator:0.14.0
+          image: coordinator:0.15.0
           args:
             - serve
             - --name=$(POD_NAME)
@@ -77,7 +77,7 @@ spec:
             - --advertise-client-urls=https://coordinator.$(POD_NAMESPACE).svc:2379
             - --cert-file=/etc/coordinator/tls/tls.crt
             - --key-file=/etc/coordinator/tls/tls.key
-            # Until you run `coordctl auth init`, the replicas accept clients only from their own pods.
+            # Until you run `coordctl auth init`, the replicas accept no clients.
             - --require-auth
           env:
             - name: POD_NAME
@@ -123,6 +123,7 @@ spec:
             timeoutSeconds: 5
           resources:
             requests:
+              # Set no CPU limit below one core: a member needs bursts to recover from an outage.
               cpu: 250m
               # This fits the engine's default quota of 256 MiB; see docs/howto/sizing.md.
               memory: 2Gi

@@ -10,7 +10,7 @@ fi
 
 state=auto
 if [[ $CLUSTER != *,* ]]; then
-    # A sole member has nobody to ask, which the state "auto" requires.
+    # A sole member that has lost its data must not create an empty cluster.
     state=existing
 fi
 staged=$(mktemp -d)

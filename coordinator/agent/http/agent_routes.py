@@ -16,7 +16,7 @@ from coordinator.agent.definitions import (
     parse_service,
     with_checks,
 )
-from coordinator.agent.errors import Refusal
+from coordinator.agent.errors import NameTaken, Refusal
 from coordinator.agent.fields import Fields
 from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, json_answer
 from coordinator_sdk.protocol.services import CRITICAL, PASSING, WARNING
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from coordinator.agent.http.rendering import Renderer
     from coordinator.agent.publisher import Publisher
     from coordinator.agent.registry import Registry
+    from coordinator.agent.reloading import Reloader
     from coordinator.agent.settings import Settings
 
 _BEATS: Final = {"pass": PASSING, "warn": WARNING, "fail": CRITICAL}
@@ -35,12 +36,18 @@ class AgentRoutes:
     """Changes and lists the registry."""
 
     def __init__(
-        self, settings: Settings, registry: Registry, publisher: Publisher, renderer: Renderer
+        self,
+        settings: Settings,
+        registry: Registry,
+        publisher: Publisher,
+        renderer: Renderer,
+        reloader: Reloader,
     ) -> None:
         self._settings = settings
         self._registry = registry
         self._publisher = publisher
         self._render = renderer
+        self._reloader = reloader
 
     def routes(self) -> list[Endpoint]:
         """Return the routes."""
@@ -65,6 +72,7 @@ class AgentRoutes:
             Endpoint("GET", "agent/services", self._services, read),
             Endpoint("GET", "agent/checks", self._checks, read),
             Endpoint("GET", "agent/self", self._self, read),
+            Endpoint("PUT", "agent/reload", self._reload),
         ]
 
     async def _self(self, query: Query) -> Response:
@@ -79,6 +87,10 @@ class AgentRoutes:
         member = {"Name": settings.node, "Addr": settings.advertise.value, "Port": settings.port}
         member |= {"Tags": {"dc": settings.datacenter}, "Status": 1}
         return json_answer({"Config": config, "Member": member, "Meta": {}})
+
+    async def _reload(self, query: Query) -> Response:
+        await self._reloader.reload()
+        return Response()
 
     async def _services(self, query: Query) -> Response:
         services = self._registry.services.items()
@@ -106,6 +118,8 @@ class AgentRoutes:
                 registry.service(definition.id).checks[check.id].restart_timers()
         try:
             await self._publisher.settle(definition.id)
+        except NameTaken:
+            raise
         except Refusal:
             async with registry.changing:
                 current = registry.services.get(definition.id)

@@ -12,7 +12,6 @@ subprotocol they are objects, by these conventions:
 from __future__ import annotations
 
 import base64
-import binascii
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -94,11 +93,6 @@ def plan_of(kind: type[Struct]) -> _Plan:
         if isinstance(part.type, inspect.ListType) and is_part(part.type.item_type):
             plan.parts.append(part.name)
     return plan
-
-
-def field_names(kind: type[Struct]) -> list[str]:
-    """List the fields of a struct."""
-    return [part.name for part in plan_of(kind).fields]
 
 
 def is_part(info: inspect.Type) -> bool:
@@ -219,7 +213,7 @@ def bytes_of(text: str, encoding: str = "utf-8", name: str = "value") -> bytes:
         if encoding == "base64":
             return base64.b64decode(text, validate=True)
         return text.encode()
-    except (binascii.Error, ValueError) as error:
+    except ValueError as error:
         raise invalid(name, f"is not valid {encoding}: {error}") from None
 
 

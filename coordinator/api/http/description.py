@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import re
 from typing import TYPE_CHECKING, Any, Final
 
 from fastapi.openapi.utils import get_openapi
 from starlette.responses import JSONResponse, Response
 
 from coordinator import __version__
+from coordinator.api.checks import INT64_MAX
 from coordinator.api.http.errors import JSON_TYPE
 from coordinator.api.http.examples import complete_example
 from coordinator.api.http.lazy_routes import lazy_endpoints
 from coordinator.api.http.routes import OPEN_ROUTES, answer_schemas
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Coroutine, Iterable, Sequence
 
     from fastapi.routing import APIRoute
     from starlette.requests import Request
@@ -54,22 +56,17 @@ BEARER: Final = {
     "type": "http",
     "scheme": "bearer",
     "description": "An API key, or the token that `POST /v1/auth/login` returns. Needed once "
-    "authentication is on; a browser that has logged in sends its cookie instead. A change that "
-    "is authenticated by a cookie also needs the header `X-Coordinator-CSRF: 1`.",
+    "authentication is on.",
 }
+
+_PARAMETER: Final = re.compile(r"{(\w+)}")
 
 
 class Description:
-    """Builds the OpenAPI document on first request, without blocking other requests.
+    """Serves a JSON document, which ``write`` builds on the first request."""
 
-    Args:
-        routes: All routes of the member.
-        turns: Used to build the routes that no request has needed yet, one per turn.
-    """
-
-    def __init__(self, routes: Sequence[BaseRoute], turns: Turns) -> None:
-        self._routes = routes
-        self._turns = turns
+    def __init__(self, write: Callable[[], Coroutine[Any, Any, bytes]]) -> None:
+        self._write = write
         self._task: asyncio.Task[bytes] | None = None
 
     async def answer(self, _request: Request) -> Response:
@@ -78,10 +75,12 @@ class Description:
             self._task = asyncio.create_task(self._write(), name="description")
         return Response(await asyncio.shield(self._task), media_type=JSON_TYPE)
 
-    async def _write(self) -> bytes:
-        routes = await describe_in_turns(self._routes, self._turns)
-        # All routes are built, so no request creates models now, and a thread can safely do so.
-        return await asyncio.to_thread(_describe, routes)
+
+async def write_openapi(routes: Sequence[BaseRoute], turns: Turns) -> bytes:
+    """Build the OpenAPI document of a member's routes, without blocking other requests."""
+    described = await describe_in_turns(routes, turns)
+    # All routes are built, so no request creates models now, and a thread can safely do so.
+    return await asyncio.to_thread(_describe, described)
 
 
 async def describe_in_turns(routes: Iterable[BaseRoute], turns: Turns) -> list[APIRoute]:
@@ -129,3 +128,34 @@ def _complete(schema: dict[str, Any]) -> None:
             operation["security"] = [] if is_open else [{"bearer": []}, {}]
     domains = [tag for tag in tags if tag not in (FIRST_TAG, *CORE_TAGS)]
     schema["tags"] = [{"name": tag} for tag in (FIRST_TAG, *domains, *CORE_TAGS)]
+    _merge_paths(schema["paths"])
+    _correct_types(schema)
+
+
+def _merge_paths(paths: dict[str, Any]) -> None:
+    """Merge the paths that differ only in the names of their parameters, as OpenAPI requires."""
+    first_of: dict[str, str] = {}
+    for path in list(paths):
+        first = first_of.setdefault(_PARAMETER.sub("{}", path), path)
+        if first != path:
+            names = dict(zip(_PARAMETER.findall(path), _PARAMETER.findall(first), strict=True))
+            for method, operation in paths.pop(path).items():
+                paths[first][method] = operation
+                for parameter in operation["parameters"]:
+                    if parameter["in"] == "path":
+                        parameter["name"] = names[parameter["name"]]
+
+
+def _correct_types(part: Any) -> None:
+    """Declare the size of integers, and drop the numeric default of an ID, which is text."""
+    if isinstance(part, dict):
+        if part.get("type") == "integer":
+            part["format"] = "int64"
+            for bound in ("minimum", "maximum"):  # FastAPI rounds them to floats, which overflow.
+                if abs(part.get(bound, 0)) >= INT64_MAX:
+                    del part[bound]
+        elif part.get("type") == "string" and part.get("default") == 0:
+            del part["default"]
+        part = list(part.values())
+    for child in part if isinstance(part, list) else ():
+        _correct_types(child)

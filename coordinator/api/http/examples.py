@@ -24,12 +24,12 @@ _SOURCES: Final = {
     "session": "the `session` from `POST /v1/sessions`",
     "token": "the `token` from your last `acquire`, `share`, `campaign` or `take` request",
     "ticket": "the `ticket` from your `acquire` or `campaign` request",
-    "question": "the `question` from `GET /v1/topics/{pattern}/requests`",
+    "question": "the `question` from `GET /v1/topics/{topic}/requests`",
     "id": "an `id` from `GET /v1/messages/planned`",
     "ids": "IDs from `GET /v1/consumers/{name}/dead`",
 }
 _PREREQUISITES: Final = {
-    "topics_request": "First, keep `GET /v1/topics/{pattern}/requests` open in another tab.",
+    "topics_request": "First, keep `GET /v1/topics/{topic}/requests` open in another tab.",
     "consumers_take": "First, create the group with `PUT /v1/consumers/{name}`.",
 }
 """Earlier steps that supply no ID."""

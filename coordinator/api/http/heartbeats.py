@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from coordinator.api.http.models import IdText
 from coordinator.api.http.routes import ALWAYS, answer_json, call, documented, new_router
-from coordinator.api.session_end import no_session
 from coordinator.state.keyspace.leases import PLAIN
+from coordinator.state.sessions import records
 from coordinator_sdk.errors import SessionNotFound
 from coordinator_sdk.protocol.kv import LeaseKeepAlive
 
@@ -29,7 +29,7 @@ async def renew(request: Request, session: int) -> Heartbeat:
     """
     ttl_ms = (await call(request, LeaseKeepAlive([session])))[1].ttls_ms[0] if session else 0
     if ttl_ms <= 0 or request.app.state.node.keyspace.leases.get(session, PLAIN) is not None:
-        raise no_session(session)
+        raise records.not_found(session)
     return Heartbeat(ttl_ms)
 
 

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from coordinator.api.http.list_cache import ListCache
     from coordinator.api.login.caller import Caller
     from coordinator.api.reading import KeyRange
-    from coordinator.state.keyspace import Keyspace
+    from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator_sdk.protocol.kv import KeyValue
 
 WHOLE_LIST_RECORDS_MAX: Final = 10_000

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
@@ -26,6 +26,7 @@ from pydantic import (
     model_validator,
 )
 
+from coordinator.api.checks import INT64_MAX
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.conversion import (
     ENUMS,
@@ -38,19 +39,17 @@ from coordinator.api.http.conversion import (
 )
 from coordinator_sdk.errors import InvalidRequest
 
-INT64_MAX = (1 << 63) - 1
 _FEW_FIELDS = 16
+_HEX_ID = re.compile(r"[0-9a-fA-F]{1,16}")
 
 
 def parse_id(value: Any) -> Any:
     """Read an id from JSON or from a path: up to 16 hexadecimal digits."""
-    if isinstance(value, str):
-        if 1 <= len(value) <= 16 and all(c in "0123456789abcdefABCDEF" for c in value):
-            number = int(value, 16)
-            if number <= INT64_MAX:
-                return number
+    if not isinstance(value, str):
+        raise ValueError("must be a string of 16 hexadecimal digits")
+    if not _HEX_ID.fullmatch(value) or (number := int(value, 16)) > INT64_MAX:
         raise ValueError("must be 16 hexadecimal digits, at most 7fffffffffffffff")
-    raise ValueError("must be a string of 16 hexadecimal digits")
+    return number
 
 
 IdText = Annotated[
@@ -313,11 +312,6 @@ def _union(info: inspect.UnionType, is_body: bool) -> Any:
         only = _type(options[0], is_body)
         return Union[only, None] if is_optional else only  # noqa: UP007 - built at run time
     kinds = [part.cls for part in options if isinstance(part, inspect.StructType)]
-    return union_model(kinds, is_body=is_body)
-
-
-def union_model(kinds: Sequence[type[Struct]], *, is_body: bool = False) -> Any:
-    """Return the annotation for a union of structs, discriminated by ``type``."""
     suffix = "Operation" if is_body else "Item"
     parts = tuple(
         _model(kind, kind.__name__ + suffix, is_body, tag=plan_of(kind).tag) for kind in kinds

@@ -11,9 +11,8 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.http.credentials import caller_of, request_credential, tls_of
+from coordinator.api.http.credentials import caller_of, credential_of
 from coordinator.api.http.streaming import HttpStream
-from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.session_end import SessionEndWatch
 from coordinator.api.trace import TRACE
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Unavailable
@@ -46,7 +45,7 @@ class Wait(HttpStream):
 
     def __init__(self, request: Request, caller: Caller, item: type[Struct]) -> None:
         serving = request.app.state.serving
-        super().__init__(serving.node, caller, serving.limits, (item,))
+        super().__init__(serving, caller, (item,))
         self.has_hung_up = False
         self.trace = TRACE.get()
         self._dispatcher: Dispatcher = serving.dispatcher
@@ -147,16 +146,13 @@ async def waiting(request: Request, item: type[Struct]) -> AsyncIterator[Wait]:
         Exhausted: The limit of HTTP streams is reached.
     """
     serving, scope = request.app.state.serving, request.scope
-    caller = await caller_of(request)
-    wait = Wait(request, caller, item)
-    wait.tls = tls_of(scope)
-    wait.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
-    serving.admit_stream(wait, caller)
+    wait = Wait(request, await caller_of(request), item)
+    wait.admit(scope)
+    wait.buffers = None  # Its items are never sent to the client as they are.
     listener = asyncio.create_task(wait.notice_hang_up(request))
     try:
-        wait.authenticate(serving.authenticator, request_credential(scope, serving.origin_check))
+        wait.authenticate(serving.authenticator, credential_of(scope["headers"]))
         yield wait
     finally:
         listener.cancel()
-        serving.forget_stream(wait)
         wait.end()

@@ -11,7 +11,7 @@ A login takes these steps:
    part of the replicated state; the password never leaves this member.
 3. `credentials.credentials.Credentials.issue` signs a token, either with the configured key or with
    a secret that the members share from the first login on (`credentials.shared_secrets`).
-4. For later requests, `authentication.Authenticator.identify` turns the token, API key, cookie or
+4. For later requests, `authentication.Authenticator.identify` turns the token, API key or
    certificate into a `Caller`, and caches it until users or roles change. A WebSocket is identified
    once, and again when users or roles change, after a logout, and when its token expires
    (`coordinator.api.connection.Connection.expire_token`).

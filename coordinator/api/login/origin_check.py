@@ -132,7 +132,8 @@ class OriginCheck:
         host = hosts[0].strip().lower() if hosts else ""
         if hosts and not is_probe and not self._is_known_host(host_name(host)):
             return PermissionDenied(
-                f"host: {host[:200]!r} is not a name of this member; add it with --allowed-hosts",
+                f"host: {host[:200]!r} is not a name of this member; add it with --allowed-hosts "
+                "(--host-whitelist for coordinator-etcd)",
                 field="host",
             )
         for origin in origins:
@@ -165,17 +166,6 @@ class OriginCheck:
         """Return whether an origin is the client URL of a member."""
         origin = canonical_origin(origin)
         return any(origin == canonical_origin(url) for url in self._members())
-
-    def is_own(self, origin: str, host: str, *, is_tls: bool) -> bool:
-        """Return whether a page comes from this host, and so may use the dashboard's cookie.
-
-        If its scheme differs from the connection's, as behind a proxy that terminates TLS, the
-        origin must be allowed by the settings or be a member's URL.
-        """
-        if is_same_origin(origin, host, is_tls=is_tls):
-            return True
-        is_named = canonical_origin(origin) in self._origins or self.is_member(origin)
-        return is_named and is_same_host(origin, host)
 
     def _is_known_host(self, name: str) -> bool:
         if name in self._hosts or "*" in self._hosts or name == self._last_address:

@@ -1,4 +1,4 @@
-"""Replaces root's password when a file in the member's data directory asks for it.
+"""Sets root's password when a file in the member's data directory asks for it.
 
 The change is an ordinary command in the log. So it needs no downtime, works with every engine and
 format, reaches all members alike, and is recorded in the audit log.
@@ -18,11 +18,12 @@ from coordinator.api.login.periodic import PeriodicTask
 from coordinator.api.reading import fresh
 from coordinator.storage import root_reset_files as files
 from coordinator_sdk.errors import CoordinatorError
-from coordinator_sdk.protocol.auth import ROOT, UserChangePassword
+from coordinator_sdk.protocol.auth import ROOT, AuthInit, UserChangePassword
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from coordinator.api.login.credentials.key_ring import KeyRing
     from coordinator.node.node import Node
 
 EXPIRED: Final = "the request has expired; the password is unchanged"
@@ -31,10 +32,11 @@ audit = logging.getLogger("coordinator.audit")
 
 
 class RootReset(PeriodicTask):
-    """Carries out the requests of ``coordinator reset-root-password``."""
+    """Serves ``coordinator reset-root-password`` and ``coordctl auth init``."""
 
-    def __init__(self, node: Node, clock_ms: Callable[[], int]) -> None:
+    def __init__(self, node: Node, clock_ms: Callable[[], int], keys: KeyRing) -> None:
         super().__init__(node, clock_ms)
+        self._keys = keys
         self._folder = Path(node.config.data_dir)
         self._state_owner = files.state_owner(self._folder)
         self._task: asyncio.Task[None] | None = None
@@ -63,12 +65,20 @@ class RootReset(PeriodicTask):
     async def _reset(self, request: files.ResetRequest) -> str:
         """Change the password; return the error, or an empty text after a success."""
         node = self._node
-        origin = f"reset-root-password by {request.author} on member {node.name}"
+        name = "auth init" if request.init_cluster else "reset-root-password"
+        origin = f"{name} by {request.author} on member {node.name}"
+        command: AuthInit | UserChangePassword
         try:
             await fresh(node)
+            if not request.init_cluster:
+                command = UserChangePassword(ROOT, password_hash=request.password_hash)
+            elif request.init_cluster == f"{node.cluster_id:x}":
+                command = AuthInit(password_hash=request.password_hash)
+                await self._keys.ensure_shared_secret()
+            else:  # The endpoint is a tunnel to a machine with the same paths.
+                return f"{self._folder} belongs to another cluster than the endpoint"
             if self._clock_ms() >= request.expires_ms or not await self._is_awaited():
                 return EXPIRED
-            command = UserChangePassword(ROOT, password_hash=request.password_hash)
             revision = node.machine.auth.revision
             await node.execute(command, actor=ROOT, origin=origin, auth_revision=revision)
         except CoordinatorError as error:

@@ -1,8 +1,9 @@
-"""Report a slow or hung disk, also while the member still serves."""
+"""Report a slow or hung disk, also while the member still serves, unless it only lacks CPU."""
 
 from __future__ import annotations
 
 import logging
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.monitoring.thresholds import SLOW_LOG_WRITE_MS, SLOW_STATE_WRITE_MS
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
 
 REPORTED_MS: Final = 30_000
 """How long a slow write is reported, so that the finding lasts from one write to the next."""
+CPU_WAIT_SHARE: Final = 0.75
+"""A member that waits for a processor during this part of a slow write lacks CPU."""
 
 _log = logging.getLogger("coordinator.disk")
 
@@ -27,6 +30,14 @@ def disk_advice(node: Node) -> str:
     )
 
 
+def cpu_wait_ms() -> int:
+    """Return how long the main thread has waited for a processor; only Linux reports that."""
+    try:
+        return int(Path("/proc/self/schedstat").read_text().split()[1]) // 1_000_000
+    except OSError:
+        return 0
+
+
 class DiskFindings:
     """Watches a member's pending writes, and logs when its disk becomes slow and recovers."""
 
@@ -35,17 +46,28 @@ class DiskFindings:
         self._slow_at_ms = 0
         self._longest: tuple[int, str] | None = None
         """The duration and the target of the longest write since the disk became slow."""
+        self._pending_since: tuple[int, int] | None = None
+        """The time and `cpu_wait_ms` when writes began to outlast a tick."""
+        self._lacks_cpu = False
 
     def tick(self) -> None:
         """Check the pending writes."""
-        now_ms, overdue = self._node.replica.now_ms, self._overdue_write()
-        if overdue is not None:
+        node = self._node
+        now_ms, overdue = node.replica.now_ms, self._overdue_write()
+        is_pending = node.log_write_pending_ms or node.state_write_pending_ms
+        self._pending_since = (
+            (self._pending_since or (now_ms, cpu_wait_ms())) if is_pending else None
+        )
+        if overdue is not None and self._pending_since is not None:
             if self._longest is None:
-                _log.warning("the disk is slow: waited %d ms for a write to the %s", *overdue)
+                since_ms, waited_ms = self._pending_since
+                self._lacks_cpu = cpu_wait_ms() - waited_ms > CPU_WAIT_SHARE * (now_ms - since_ms)
+                cause = "this member lacks CPU" if self._lacks_cpu else "the disk is slow"
+                _log.warning("%s: waited %d ms for a write to the %s", cause, *overdue)
             self._longest = max(self._longest or overdue, overdue)
             self._slow_at_ms = now_ms
         elif self._longest is not None and now_ms - self._slow_at_ms > REPORTED_MS:
-            _log.info("the disk has had no slow write for %d s", REPORTED_MS // 1000)
+            _log.info("there has been no slow write for %d s", REPORTED_MS // 1000)
             self._longest = None
 
     def _overdue_write(self) -> tuple[int, str] | None:
@@ -64,11 +86,15 @@ class DiskFindings:
         """Yield a finding if a write was slow recently."""
         if self._longest is not None:
             node, (pending_ms, target) = self._node, self._longest
+            kind, advice = "slow_disk", disk_advice(node)
+            cause = f"The disk of member {node.name!r} is slow"
+            if self._lacks_cpu:
+                kind, advice = "lacks_cpu", "Give it a whole core, and remove any lower CPU limit."
+                cause = f"Member {node.name!r} lacks CPU"
             yield ClusterFinding(
-                "slow_disk",
+                kind,
                 WARNING,
-                f"The disk of member {node.name!r} is slow. A write to the {target} has taken at "
-                f"least {pending_ms / 1000:.1f} s",
-                disk_advice(node),
+                f"{cause}. A write to the {target} has taken at least {pending_ms / 1000:.1f} s",
+                advice,
                 member=node.member_id,
             )

@@ -6,6 +6,7 @@ other events. For the same reason, only some instances of a large service get ev
 
 from __future__ import annotations
 
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.protocol.monitoring import ClusterEvent
@@ -94,12 +95,8 @@ class EventLog:
     def after(self, id: int, now_ms: int) -> list[ClusterEvent]:
         """Return the events with a higher id, the oldest first."""
         self._trim(now_ms)
-        newer = []
-        for event in reversed(self._events.values()):
-            if event.id <= id:
-                break
-            newer.append(event)
-        return newer[::-1]
+        newer = takewhile(lambda event: event.id > id, reversed(self._events.values()))
+        return list(newer)[::-1]
 
     def _trim(self, now_ms: int) -> None:
         while self._events:

@@ -31,7 +31,7 @@ from coordinator.api.monitoring.metric_samples import SAMPLE_MS, MetricSamples
 from coordinator.api.monitoring.object_scan import ObjectScan, in_rotation
 from coordinator.api.monitoring.vanishing_scan import VanishingScan
 from coordinator.api.reading import NowView
-from coordinator.metrics import by_label
+from coordinator.metrics import Metrics, by_label
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.permissions.core_rules import may_read_object
 from coordinator.state.sessions import records as sessions
@@ -47,7 +47,7 @@ from coordinator_sdk.protocol.monitoring import (
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from coordinator.metrics import Metrics
+    from coordinator.metrics import Sample
     from coordinator.node.node import Node
     from coordinator.state.keyspace.records import Events
     from coordinator.state.permissions.rules import Requester
@@ -67,6 +67,7 @@ _Key = tuple[str, int, str, str, str]
 _RESOLUTIONS: Final = {
     "no_leader": resolved("the cluster had no leader for {duration}"),
     "not_serving": resolved("member {name} did not serve for {duration}"),
+    "lacks_cpu": resolved("member {name} lacked CPU for {duration}"),
     "slow_disk": resolved("the disk of member {name} was reported as slow for {duration}"),
     "member_lost": resolved("member {name} was unreachable for {duration}"),
     "no_space": resolved("writes were rejected for {duration} for lack of space"),
@@ -150,8 +151,29 @@ class Monitor:
             "Elections whose leaders keep failing.",
             lambda: sum(scan.count("election_failing") for scan in self._scans),
         )
+        metrics.gauge(
+            "coordinator_consumer_groups_filling",
+            "Consumer groups whose unhandled messages fill half of a topic or quota.",
+            lambda: sum(scan.count("backlog_filling") for scan in self._scans),
+        )
         node.on_tick.append(self._tick)
         node.on_changes = self._on_changes
+
+    def render_filling_groups(self) -> str:
+        """Name the consumer groups that are about to stop publishers, for Prometheus."""
+        samples: list[Sample] = [
+            ((("namespace", each.namespace), ("name", each.name)), 1)
+            for each in self._findings.values()
+            if each.kind == "backlog_filling" and each.name
+        ]
+        metrics, description = Metrics(), "Consumer groups that fill half of a topic or quota."
+        metrics.gauge(
+            "coordinator_consumer_group_filling",
+            description,
+            lambda: samples,
+            ("namespace", "name"),
+        )
+        return metrics.render()
 
     def findings(self) -> list[ClusterFinding]:
         """Return the current findings of this member and the reachable others."""

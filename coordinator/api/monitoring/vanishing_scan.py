@@ -1,4 +1,4 @@
-"""Remember the services and elections that vanished because the last session in them expired.
+"""Remember the services and elections that vanished because their last process crashed.
 
 Such an object leaves no record. A member notices the expiry when it applies it, and reads those
 that it has missed from the history.
@@ -38,12 +38,14 @@ SEARCHED_MAX: Final = 2000
 
 
 class Vanishing(NamedTuple):
-    """The expiry of an object's last record, which ``last`` describes."""
+    """The loss of an object's last record, which ``last`` describes."""
 
     last: str
     since_ms: int
     revision: int
     process: FindingProcess | None
+    failure: str
+    """What its process reported before it left; empty if its session expired."""
 
 
 class VanishingScan(ObjectScan):
@@ -53,9 +55,11 @@ class VanishingScan(ObjectScan):
 
     Attributes:
         vanished_kind: The kind of the finding about a vanished object.
+        departure: The operation with which a process that has failed deletes its record, if any.
     """
 
     vanished_kind: str
+    departure = ""
 
     def __init__(self, node: Node) -> None:
         self._vanishings = OrderedDict[Name, Vanishing]()
@@ -71,6 +75,10 @@ class VanishingScan(ObjectScan):
         """Describe an expired record to the object's readers; None if its end is no problem."""
         raise NotImplementedError
 
+    def failure_of(self, operation: str, value: bytes) -> str:
+        """Return the failure that a record reported before an operation deleted it, if any."""
+        return ""
+
     def reportable_vanishing(self, name: Name) -> Vanishing | None:
         """Return how an object vanished, if that is recent and has outlasted a restart."""
         vanishing = self._vanishings.get(name)
@@ -85,24 +93,25 @@ class VanishingScan(ObjectScan):
     # ------------------------------------------------------------- for the monitor
 
     def observe(self, operation: str, events: Events) -> None:
-        """Remember the objects that an expiry has emptied, and forget those that have returned."""
+        """Remember the objects that a crash has emptied, and forget those that have returned."""
         self._has_missed_changes |= len(events) > CHANGES_MAX
-        if operation != EXPIRY and not self._vanishings:
+        if operation not in (EXPIRY, self.departure) and not self._vanishings:
             return
-        expired: dict[Name, KeyValue] = {}
+        deleted: dict[Name, KeyValue] = {}
         for space, event in events[:CHANGES_MAX]:
             if space != SYSTEM or systemkey.kind_of(event.kv.key) != self._record_kind:
                 continue
             parts = systemkey.unpack(event.kv.key)
             name = str(parts[0]), str(parts[3])
             self._vanishings.pop(name, None)
-            if operation == EXPIRY and event.prev_kv is not None and not event.kv.version:
-                expired[name] = event.prev_kv
-        for name, record in expired.items():
-            if (last := self.describe_last(record.value)) is not None:
+            if event.prev_kv is not None and not event.kv.version:
+                deleted[name] = event.prev_kv
+        for name, record in deleted.items():
+            failure = self.failure_of(operation, record.value)
+            if (failure or operation == EXPIRY) and (last := self.describe_last(record.value)):
                 process = process_of(self.node, record.lease)
                 when = self.node.machine.clock_ms, self.node.revision
-                self._remember(name, Vanishing(last, *when, process))
+                self._remember(name, Vanishing(last, *when, process, failure))
 
     def step(self) -> None:
         """Do a slice of the work; after missed changes, also search the history for expiries."""
@@ -171,9 +180,10 @@ class VanishingScan(ObjectScan):
             if name in self._vanishings and self._vanishings[name].since_ms >= each.time_ms:
                 continue
             self._vanishings.pop(name, None)
-            if each.operation == EXPIRY and (last := self.describe_last(each.value)) is not None:
+            failure = self.failure_of(each.operation, each.value)
+            if (failure or each.operation == EXPIRY) and (last := self.describe_last(each.value)):
                 process = await past_process_of(self.node, each.session)
-                self._remember(name, Vanishing(last, each.time_ms, each.revision, process))
+                self._remember(name, Vanishing(last, each.time_ms, each.revision, process, failure))
 
 
 def vanished_resolution(noun: str, missing: str) -> Resolution:

@@ -36,6 +36,7 @@ class Tally:
 
     def add(self, kind: str, record: KeyValue) -> None:
         """Count a record that was there when counting began."""
+        self.change(kind, None, record)
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count a record that was created, changed or deleted."""

@@ -11,8 +11,6 @@ from coordinator.metrics import Metrics, by_label
 from coordinator.wire.quota_limits import limits_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from coordinator.metrics import Sample
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.quotas import Usage
@@ -71,21 +69,15 @@ def render_by_name(node: Node, count: int) -> str:
             limits = {name: getattr(usage, f"max_{unit}") for name, usage in shown.items()}
             limited = by_label(scope, {name: limit for name, limit in limits.items() if limit})
             about = f"Stored {unit} of a {scope}, by kind."
-            _add(metrics, f"coordinator_{scope}_{unit}", about, used, (scope, "kind"))
+            metrics.gauge(f"coordinator_{scope}_{unit}", about, used.copy, (scope, "kind"))
             about = f"Limit on the {unit} of a {scope}."
-            _add(metrics, f"coordinator_{scope}_max_{unit}", about, limited, (scope,))
+            metrics.gauge(f"coordinator_{scope}_max_{unit}", about, limited.copy, (scope,))
     return metrics.render()
 
 
 def used_ratio(usage: Usage) -> float:
     """Return the used share of the limit that is closest to being reached; 0 without a limit."""
     return max((used / limit for used, limit, _ in limits_of(usage)), default=0.0)
-
-
-def _add(
-    metrics: Metrics, name: str, about: str, samples: Iterable[Sample], labels: tuple[str, ...]
-) -> None:
-    metrics.gauge(name, about, lambda: list(samples), labels)
 
 
 def _namespaces(node: Node) -> list[Usage]:

@@ -93,7 +93,7 @@ async def certs(context: Context) -> None:
     if verb in TAKE_NAMES and not clients:
         raise UsageError(f"certs {verb} needs the name of a client")
     folder = CertificateFolder(Path(flags.dir))
-    _warn_of_unused_flags(context, verb)
+    _refuse_unused_flags(context, verb)
     lifetimes = {"days": flags.days, "authority_days": flags.ca_days}
     given = {name: days for name, days in lifetimes.items() if days is not None}
     request = CertificateRequest(flags.host or (), clients or ["client"], **given)
@@ -107,13 +107,13 @@ async def certs(context: Context) -> None:
     output.answer(context, result, *_next_steps(flags.dir, verb, files))
 
 
-def _warn_of_unused_flags(context: Context, verb: str) -> None:
-    """Name the flags that have no effect. Refusing them would break scripts that pass them."""
+def _refuse_unused_flags(context: Context, verb: str) -> None:
+    """Refuse the names and lifetimes that a verb would not put into a certificate."""
     for name in VERBS["create"]:
-        if name not in VERBS[verb] and getattr(context.flags, name) is not None:
+        if name not in (*VERBS[verb], "force") and getattr(context.flags, name) is not None:
             users = ", ".join(other for other, used in VERBS.items() if name in used)
             flag = name.replace("_", "-")
-            output.notify(f"Warning: --{flag} is ignored by certs {verb}; it applies to {users}")
+            raise UsageError(f"--{flag} does not apply to certs {verb}, only to {users}")
 
 
 def _make(

@@ -10,7 +10,7 @@ from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.keys import kv
 from coordinator.cli.usage import conflict
 from coordinator.state.permissions.commands import explain_useless
-from coordinator_sdk.auth import ACCESS
+from coordinator_sdk.auth import ACCESS, Auth
 from coordinator_sdk.protocol.auth import (
     ACTIONS,
     ROOT,
@@ -22,7 +22,9 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.protocol.kv import prefix_end
 
 if TYPE_CHECKING:
-    from coordinator.cli.command import CommandSet, Context
+    from collections.abc import Awaitable, Callable
+
+    from coordinator.cli.command import CommandSet, Context, Run
     from coordinator_sdk import Client
 
 KINDS = frozenset(action.partition(":")[0] for action in ACTIONS)
@@ -57,25 +59,24 @@ def add(command_set: CommandSet) -> None:
         parser.formatter_class = EpilogFormatter
 
 
-async def add_role(context: Context) -> None:
-    """Add a role."""
-    [name] = context.arguments(1, 1)
-    async with context.client() as client:
-        await client.auth.add_role(name)
-        output.confirm(context, client, f"Role {name} created")
+def change(call: Callable[..., Awaitable[int]], count: int, line: str) -> Run:
+    """Build a command from a method of `Auth`; its ``count`` arguments also fill in ``line``."""
+
+    async def run(context: Context) -> None:
+        args = context.arguments(count, count)
+        async with context.client() as client:
+            await call(client.auth, *args)
+            output.confirm(context, client, line.format(*args))
+
+    return run
 
 
-async def delete(context: Context) -> None:
-    """Delete a role."""
-    [name] = context.arguments(1, 1)
-    async with context.client() as client:
-        await client.auth.delete_role(name)
-        output.confirm(context, client, f"Role {name} deleted")
+add_role = change(Auth.add_role, 1, "Role {} created")
+delete = change(Auth.delete_role, 1, "Role {} deleted")
 
 
 async def list_all(context: Context) -> None:
     """List the roles."""
-    context.arguments(0, 0)
     async with context.client() as client:
         roles = await client.auth.roles()
         output.confirm(context, client, *roles, roles=roles)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.cli import output, tables
+from coordinator.cli import tables
+from coordinator.cli.access.role import change
+from coordinator_sdk.auth import Auth
 
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
@@ -22,25 +24,12 @@ def add(command_set: CommandSet) -> None:
     group.command("list", list_all, "", "list the rules")
 
 
-async def add_rule(context: Context) -> None:
-    """Add a rule."""
-    role, issuer, pattern = context.arguments(3, 3)
-    async with context.client() as client:
-        await client.auth.add_role_rule(role, issuer, pattern)
-        output.confirm(context, client, f"Role {role} is granted to {pattern} of issuer {issuer}")
-
-
-async def delete(context: Context) -> None:
-    """Delete a rule."""
-    role, issuer, pattern = context.arguments(3, 3)
-    async with context.client() as client:
-        await client.auth.delete_role_rule(role, issuer, pattern)
-        output.confirm(context, client, f"Role {role} is revoked from {pattern} of issuer {issuer}")
+add_rule = change(Auth.add_role_rule, 3, "Role {0} is granted to {2} of issuer {1}")
+delete = change(Auth.delete_role_rule, 3, "Role {0} is revoked from {2} of issuer {1}")
 
 
 async def list_all(context: Context) -> None:
     """List the rules."""
-    context.arguments(0, 0)
     async with context.client() as client:
         rules = await client.auth.role_rules()
     rows = [(rule.role, rule.issuer, rule.pattern) for rule in rules]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import math
 import os
+import statistics
+import sys
 import time
 from collections import Counter
 from dataclasses import dataclass, field
@@ -16,7 +17,6 @@ from coordinator.cli import output
 from coordinator.cli.cluster.endpoint import metrics_of
 from coordinator.cli.errors import ERROR, CommandError
 from coordinator.cli.keys import kv
-from coordinator.cli.progress import bar
 from coordinator_sdk import Client, CoordinatorError
 
 if TYPE_CHECKING:
@@ -89,12 +89,6 @@ class WriteResults:
     seconds: list[float] = field(default_factory=list)
     errors: Counter[str] = field(default_factory=Counter)
 
-    def deviation(self) -> float:
-        """Return the standard deviation."""
-        mean = sum(self.seconds) / max(len(self.seconds), 1)
-        squares = sum((seconds - mean) ** 2 for seconds in self.seconds)
-        return math.sqrt(squares / max(len(self.seconds), 1))
-
 
 @contextlib.asynccontextmanager
 async def _clients(context: Context, count: int) -> AsyncIterator[list[Client]]:
@@ -138,11 +132,21 @@ async def _write(
 
 
 async def _with_progress(what: str, total: float, done: Callable[[], float], work: Any) -> None:
-    with bar(what, total) as show:
+    """Await ``work``, with a progress bar on standard error if that is a terminal."""
+    if not sys.stderr.isatty():
+        await work
+        return
+    from rich.console import Console
+    from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn
+    from rich.progress import TimeRemainingColumn as Remaining
+
+    columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), Remaining())
+    with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
+        bar = progress.add_task(what, total=total)
         working = asyncio.ensure_future(work)
         try:
             while not (await asyncio.wait({working}, timeout=0.2))[0]:
-                show(done())
+                progress.update(bar, completed=done())
             working.result()
         finally:
             working.cancel()
@@ -181,7 +185,6 @@ async def _clean_up(context: Context, client: Client, prefix: bytes) -> None:
 
 async def perf(context: Context) -> int:
     """Write at a fixed rate for a minute, and report whether throughput and latency passed."""
-    context.arguments(0, 0)
     load = load_of(context.flags.load, PERF)
     length, prefix = context.flags.duration, kv.encode(context.flags.prefix)
     if length <= 0:
@@ -207,7 +210,10 @@ async def perf(context: Context) -> int:
 
 def _report_perf(context: Context, load: Load, results: WriteResults, elapsed: float) -> int:
     rate = len(results.seconds) / elapsed
-    slowest, deviation = max(results.seconds, default=0.0), results.deviation()
+    slowest, deviation = (
+        max(results.seconds, default=0.0),
+        statistics.pstdev(results.seconds or [0.0]),
+    )
     is_fast = rate >= load.amount * MIN_RATE_SHARE
     lines = [
         (is_fast, f"Throughput {'is' if is_fast else 'too low:'} {rate:.0f} writes/s"),
@@ -238,7 +244,6 @@ def _at_most(title: str, seconds: float, limit: float) -> tuple[bool, str]:
 
 async def datascale(context: Context) -> int:
     """Write much data, and report how much memory the member needs for it."""
-    context.arguments(0, 0)
     load = load_of(context.flags.load, DATASCALE)
     prefix, endpoint = kv.encode(context.flags.prefix), context.endpoints[0]
     context.endpoints = [endpoint]

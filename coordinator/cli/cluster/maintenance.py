@@ -58,7 +58,6 @@ async def compact(context: Context) -> None:
 
 async def list_alarms(context: Context) -> None:
     """List the alarms."""
-    context.arguments(0, 0)
     async with context.client() as client:
         _print_alarms(context, client, await client.cluster.alarms())
 
@@ -69,7 +68,6 @@ async def disarm(context: Context) -> None:
     A NOSPACE alarm that the cluster raised clears by itself once there is space. One that was
     raised by hand through the etcd API needs this command.
     """
-    context.arguments(0, 0)
     async with context.client() as client:
         _print_alarms(context, client, await client.cluster.disarm())
         with suppress(CoordinatorError):  # Listing alarms requires another permission.
@@ -94,7 +92,6 @@ def _print_alarms(context: Context, client: Client, alarms: Sequence[Alarm]) -> 
 
 async def defragment(context: Context) -> int:
     """Release the unused disk space of each endpoint."""
-    context.arguments(0, 0)
     if context.flags.data_dir:
         raise UsageError(
             "--data-dir: offline defragmentation is not needed; a member reclaims space while it "

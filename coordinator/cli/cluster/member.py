@@ -11,7 +11,6 @@ from coordinator.cli import fields, output, tables
 from coordinator.cli.cluster.split import checked_client
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.usage import missing
-from coordinator.cli.values import hexadecimal
 from coordinator.config import values
 
 if TYPE_CHECKING:
@@ -55,7 +54,6 @@ def add(command_set: CommandSet) -> None:
 
 async def list_all(context: Context) -> None:
     """List the members."""
-    context.arguments(0, 0)
     async with context.client() as client:
         members = await client.cluster.members()
         if context.is_json:
@@ -120,21 +118,21 @@ async def add_one(context: Context) -> None:
 
 async def remove(context: Context) -> None:
     """Remove a member."""
-    member = _member(context)
+    member = context.id_argument()
     async with checked_client(context) as client:
         _show_change(context, client, await client.cluster.remove_member(member), "removed from")
 
 
 async def promote(context: Context) -> None:
     """Promote a learner to a voter."""
-    member = _member(context)
+    member = context.id_argument()
     async with checked_client(context) as client:
         _show_change(context, client, await client.cluster.promote_member(member), "promoted in")
 
 
 async def update(context: Context) -> None:
     """Change the peer URLs of a member."""
-    member, urls = _member(context), _peer_urls(context)
+    member, urls = context.id_argument(), _peer_urls(context)
     async with checked_client(context) as client:
         result = await client.cluster.update_member(member, urls)
         _show_change(context, client, result, "updated in")
@@ -142,7 +140,7 @@ async def update(context: Context) -> None:
 
 async def move_leader(context: Context) -> None:
     """Transfer leadership to another member."""
-    target = _member(context)
+    target = context.id_argument()
     async with checked_client(context) as client:
         moved = await client.cluster.move_leader(target)
         output.answer(
@@ -192,11 +190,6 @@ def _json(member: MemberInfo) -> dict[str, Any]:
         clientURLs=member.client_urls,
         isLearner=member.is_learner,
     )
-
-
-def _member(context: Context) -> int:
-    [text] = context.arguments(1, 1)
-    return hexadecimal(text, "<id>")
 
 
 def _peer_urls(context: Context) -> Sequence[str]:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from msgspec import Struct
 
 from coordinator.cli.cluster.endpoint import http_request
-from coordinator_sdk import ApiKey, Password, Token
-from coordinator_sdk.errors import Conflict, CoordinatorError, NotFound, error_from_wire
+from coordinator_sdk import ApiKey, Password, Token, _internal
+from coordinator_sdk.errors import Conflict, CoordinatorError, error_from_wire
 from coordinator_sdk.protocol.cluster import BackupReport, ClusterStatusResult, MemberInfo
 from coordinator_sdk.protocol.monitoring import ClusterFinding, FindingProcess
 
@@ -51,11 +51,8 @@ class MemberHttp:
         return _struct(ClusterStatusResult, answer)
 
     async def findings(self) -> list[ClusterFinding]:
-        """Return the member's findings; early releases have none."""
-        try:
-            answer = await self._get("cluster/findings", "findings")
-        except NotFound:
-            return []
+        """Return the member's findings."""
+        answer = await self._get("cluster/findings", "findings")
         for each in answer["findings"]:
             if each.get("process"):
                 each["process"] = _struct(FindingProcess, each["process"])
@@ -67,7 +64,11 @@ class MemberHttp:
 
     async def _log_in(self) -> str:
         """Return the bearer token; empty without a credential, or if authentication is off."""
-        match self._context.credential:
+        context = self._context
+        is_trusted = self._url in context.endpoints or self._url.startswith("https:")
+        if context.credential is not None and not is_trusted:
+            await _internal.check_address(self._url, context.cluster, context.command_timeout)
+        match context.credential:
             case ApiKey(key=secret) | Token(token=str(secret)):
                 return secret.strip()
             case Password(user=user, password=password):
@@ -79,20 +80,13 @@ class MemberHttp:
 
     def _request(self, route: str, expected: str, body: dict[str, str] | None = None) -> Any:
         """Return the JSON response, which has the field ``expected`` if it is from a member."""
-        from urllib.error import HTTPError
-        from urllib.request import Request
-
-        request = Request(f"{self._url}/v1/{route}")
-        if self._token:
-            request.add_unredirected_header("Authorization", f"Bearer {self._token}")
-        if body is not None:
-            request.data = json.dumps(body).encode()
-            request.add_header("Content-Type", "application/json")
+        method, url = "GET" if body is None else "POST", f"{self._url}/v1/{route}"
+        headers = {"Authorization": f"Bearer {self._token}"} if self._token else {}
+        status, text = http_request(self._context, method, url, headers=headers, json=body)
+        if status != 200:
+            raise _refusal(text) or OSError(f"HTTP status {status}")
         try:
-            answer = json.loads(http_request(self._context, request, self._context.command_timeout))
-        except HTTPError as error:
-            with error:
-                raise _refusal(error.read()) or error from None
+            answer = json.loads(text)
         except ValueError as error:
             raise OSError("the response is not JSON") from error
         if not isinstance(answer, dict) or expected not in answer:
@@ -100,7 +94,7 @@ class MemberHttp:
         return answer
 
 
-def _refusal(body: bytes) -> CoordinatorError | None:
+def _refusal(body: str) -> CoordinatorError | None:
     """Return the error in a response; None if it is not from a member."""
     try:
         facts = json.loads(body)["error"]

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
+from coordinator.cli.command import ExplicitClient
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.keys import kv
 from coordinator.cli.usage import conflict
@@ -53,6 +54,7 @@ def add(command_set: CommandSet) -> None:
         "--dest-insecure-transport",
         nargs="?",
         const="true",
+        choices=("true", "false"),
         default="true",
         help="connect to the destination without TLS",
     )
@@ -126,12 +128,11 @@ async def mirror(context: Context) -> None:
         raise UsageError("--max-txn-ops: must be positive")
     prefix = kv.encode(flags.prefix)
     dest_prefix = b"" if flags.no_dest_prefix else kv.encode(flags.dest_prefix) or prefix
-    is_tls = flags.dest_cacert or flags.dest_cert or flags.dest_insecure_transport == "false"
-    if is_tls and "://" not in destination:
-        destination = f"https://{destination}"
-    target = Client(
+    tls = TLS(flags.dest_cacert or None, flags.dest_cert or None, flags.dest_key or None)
+    is_tls = tls != TLS() or flags.dest_insecure_transport == "false"
+    target = ExplicitClient(
         destination,
-        tls=TLS(flags.dest_cacert or None, flags.dest_cert or None, flags.dest_key or None),
+        tls=tls if is_tls else None,
         auth=Password(flags.dest_user, flags.dest_password) if flags.dest_user else None,
         connect_timeout=context.dial_timeout,
         timeout=context.command_timeout,

@@ -29,7 +29,6 @@ def add(command_set: CommandSet) -> None:
 
 async def events(context: Context) -> None:
     """Print the events that a member has recorded, oldest first."""
-    context.arguments(0, 0)
     async with context.client() as client:
         result = await client.cluster.events()
         tables.show(context, EVENT_TITLES, list(map(_row, result.events)), result)

@@ -81,7 +81,6 @@ def cells(usage: Usage) -> tuple[str, str, str]:
 
 async def ls(context: Context) -> None:
     """List the quotas."""
-    context.arguments(0, 0)
     async with context.client() as client:
         listed = await client.quotas.list()
     quotas = [usage for usage in (*listed.namespaces, *listed.prefixes) if usage.has_quota]

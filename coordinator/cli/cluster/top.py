@@ -17,8 +17,6 @@ from coordinator_sdk import CoordinatorError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rich.live import Live
-
     from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
     from coordinator_sdk.protocol.cluster import ClusterStatusResult
@@ -42,13 +40,12 @@ def add(command_set: CommandSet) -> None:
 
 async def top(context: Context) -> None:
     """Show the status of all members until a signal."""
-    context.arguments(0, 0)
     flags = context.flags
     if flags.interval <= 0:
         raise UsageError("--interval: must be positive")
     async with contextlib.AsyncExitStack() as stack:
         first = await stack.enter_async_context(context.client())
-        members = await first.cluster.members()
+        members = await context.members(first)
         clients = {
             member.name or f"{member.member:x}": context.client(*member.client_urls)
             for member in members
@@ -56,7 +53,11 @@ async def top(context: Context) -> None:
         }
         for client in clients.values():
             stack.push_async_callback(client.close)
-        screen = stack.enter_context(_screen()) if _is_live(context) else None
+        screen = None
+        if sys.stdout.isatty() and context.write_out == "simple":
+            from rich.live import Live
+
+            screen = stack.enter_context(Live(auto_refresh=False, screen=True))
         before: dict[str, StatusSample] = {}
         polls = 0
         while True:
@@ -72,10 +73,6 @@ async def top(context: Context) -> None:
             if polls == flags.count:
                 return
             await asyncio.sleep(flags.interval)
-
-
-def _is_live(context: Context) -> bool:
-    return sys.stdout.isatty() and context.write_out == "simple"
 
 
 async def _poll(clients: Mapping[str, Client], timeout: float) -> dict[str, StatusSample]:
@@ -110,9 +107,3 @@ def _row(name: str, before: StatusSample | None, now: StatusSample) -> tuple[obj
         *(status.connections, status.watches, status.leases),
         *(output.span(status.uptime_ms / 1000), " ".join(status.alarms)),
     )
-
-
-def _screen() -> Live:
-    from rich.live import Live
-
-    return Live(auto_refresh=False, screen=True)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.values import integer
+from coordinator_sdk.client import endpoints_of
 from coordinator_sdk.discovery import split_url
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("discovery", "manage discovery tokens for bootstrapping a cluster")
     new = group.command("new", make, "", "create a token and print its URL")
+    new.set_defaults(takes_args=True)  # `make` refuses them, with advice.
     new.add_argument("--size", type=integer, default=3, help="number of initial members")
     group.command("status", status, "<url or token>", "show which members have registered")
 
@@ -33,8 +35,9 @@ async def make(context: Context) -> None:
 async def status(context: Context) -> None:
     """Show which members have registered under a token."""
     [url] = context.arguments(1, 1)
-    endpoint = split_url(url)[0]
-    async with context.client(*([endpoint] if endpoint else [])) as client:
+    if endpoint := split_url(url)[0]:
+        context.endpoints = [each.url for each in endpoints_of((endpoint,))]
+    async with context.client() as client:
         token = await client.discovery.get(url)
     rows = [
         (

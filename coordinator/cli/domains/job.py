@@ -29,6 +29,7 @@ def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "run a command once across the cluster, while other callers wait for it to finish"
     parser = command_set.command("once", once, "<name> -- <command> [arguments]", summary, 1)
+    parser.child_position = 1
     parser.epilog = (
         "The first caller runs the command while the other callers wait. If the command "
         "succeeds, they exit with status 0, and later calls exit immediately. If the command "
@@ -166,12 +167,6 @@ def lines(job: JobInfo) -> Iterator[str]:
 
 ls = listing.ls("jobs", ("JOB", "STATE", "PROCESS", "SINCE", "TOOK", "WORK OR ERROR"), _row)
 show = listing.show("jobs", lines)
-
-
-async def remove(context: Context) -> None:
-    """Let a job run again."""
-    [name] = context.arguments(1, 1)
-    async with context.client() as client:
-        forgotten = await client.jobs.forget(name)
-        value = {"name": name, "revision": forgotten.revision}
-        output.answer(context, value, f"job {output.clean(name)} can run again")
+remove = listing.change(
+    lambda client, name: client.jobs.forget(name), "job {} can run again", fields=("revision",)
+)

@@ -59,6 +59,12 @@ def lines(info: LatchInfo) -> Iterator[str]:
 
 ls = listing.ls("latches", ("LATCH", "ARRIVED", "OF", "STATE"), _row)
 show = listing.show("latches", lines)
+reset = listing.change(
+    lambda client, name: client.latches.reset(name), "{}: closed again", "{}: no party had arrived"
+)
+remove = listing.change(
+    lambda client, name: client.latches.remove(name), "{}: removed", "{}: no party had arrived"
+)
 
 
 def _parties(text: str) -> int | Iterable[str]:
@@ -81,21 +87,3 @@ async def wait(context: Context) -> None:
     name, parties = context.arguments(2, 2)
     async with context.client() as client:
         await client.groups.latch(name, _parties(parties)).wait(timeout=context.flags.timeout)
-
-
-async def reset(context: Context) -> None:
-    """Clear the arrivals of a latch."""
-    [name] = context.arguments(1, 1)
-    async with context.client() as client:
-        result = await client.latches.reset(name)
-    line = "closed again" if result.changed else "no party had arrived"
-    output.answer(context, result, f"{output.clean(name)}: {line}")
-
-
-async def remove(context: Context) -> None:
-    """Remove a latch."""
-    [name] = context.arguments(1, 1)
-    async with context.client() as client:
-        result = await client.latches.remove(name)
-    line = "removed" if result.changed else "no party had arrived"
-    output.answer(context, result, f"{output.clean(name)}: {line}")

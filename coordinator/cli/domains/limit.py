@@ -77,6 +77,12 @@ ls = listing.ls(
     lambda info: (info.name, _rate(info), info.burst, info.free, info.waiting),
 )
 show = listing.show("limits", lines)
+remove = listing.change(
+    lambda client, name: client.limits.remove(name),
+    "limit {} removed",
+    "limit {} does not exist",
+    fields=("changed", "revision"),
+)
 
 
 async def take(context: Context) -> None:
@@ -98,16 +104,6 @@ async def change(context: Context) -> None:
         info = await client.limits.get(name)
     words = f"limit {output.clean(name)} is {_rate(info)}, burst {info.burst}"
     output.answer(context, info, words)
-
-
-async def remove(context: Context) -> None:
-    """Remove a limit."""
-    (name,) = context.arguments(1, 1)
-    async with context.client() as client:
-        result = await client.limits.remove(name)
-    words = "removed" if result.changed else "does not exist"
-    value = {"name": name, "changed": result.changed, "revision": result.revision}
-    output.answer(context, value, f"limit {output.clean(name)} {words}")
 
 
 def _named_number(context: Context, number_name: str) -> tuple[str, int]:

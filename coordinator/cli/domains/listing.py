@@ -1,4 +1,4 @@
-"""The ``ls`` and ``show`` of a domain: now or at a past revision, in any format."""
+"""The commands that domains share: ``ls``, ``show``, and changes that need only a name."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from coordinator.cli.command import reads
 from coordinator.cli.domains.unknown_names import hinted
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from coordinator.cli.command import Context, Parser, Run
+    from coordinator_sdk import Client
 
 
 def tabular(parser: Parser) -> None:
@@ -51,5 +52,32 @@ def show(domain: str, lines: Callable[[Any], Iterable[str]]) -> Run:
         async with context.client() as client, hinted(context, client, domain, name):
             info = await getattr(client, domain).get(name, **context.reading)
             output.answer(context, info, *map(output.clean, lines(info)))
+
+    return run
+
+
+def change(
+    call: Callable[[Client, str], Awaitable[Any]],
+    done: str,
+    unchanged: str = "",
+    fields: Sequence[str] = (),
+) -> Run:
+    """Build a command that changes one item, such as ``rm``.
+
+    Args:
+        call: Makes the change, given the item's name.
+        done: The confirmation, with ``{}`` for the name.
+        unchanged: The confirmation if the change had no effect; ``done`` by default.
+        fields: The fields of the result that JSON shows beside the name; by default, JSON shows
+            the result itself.
+    """
+
+    async def run(context: Context) -> None:
+        [name] = context.arguments(1, 1)
+        async with context.client() as client:
+            result = await call(client, name)
+        line = unchanged if unchanged and not result.changed else done
+        value = {"name": name} | {field: getattr(result, field) for field in fields}
+        output.answer(context, value if fields else result, line.format(output.clean(name)))
 
     return run

@@ -1,8 +1,7 @@
 """Locks and elections by etcd's recipe: leased keys under a name, ordered by creation.
 
-They interoperate with etcdctl's, and are selected by ``ETCDCTL_API=3`` in the environment, which
-scripts for etcdctl set. Unlike the cluster's own locks and elections they are not fenced: nothing
-stops a holder that has not noticed its loss.
+They interoperate with etcdctl's, and are selected by ``--lock-style etcd``. Unlike the cluster's
+own locks and elections they are not fenced: nothing stops a holder that has not noticed its loss.
 """
 
 from __future__ import annotations
@@ -10,40 +9,60 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import sys
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator.cli import output
 from coordinator.cli.child import Child, kill_after_loss
 from coordinator.cli.domains import holding
-from coordinator.cli.errors import CommandError
+from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.keys import kv
 from coordinator_sdk.protocol.kv import Compare, CompareResult, CompareTarget, Put
 
 if TYPE_CHECKING:
+    from argparse import Namespace
     from collections.abc import AsyncIterator
 
-    from coordinator.cli.command import Context
+    from coordinator.cli.command import Context, Parser
     from coordinator_sdk import Client
     from coordinator_sdk.leases import Lease
 
 ELECTION_TTL = 60.0
 SHORTEST_TTL = 2.0
+STYLES = ("coordinator", "etcd")
+STYLE_VARIABLE = "COORDCTL_LOCK_STYLE"
 
 
-def is_wanted() -> bool:
-    """Return whether ``ETCDCTL_API=3`` asks for etcdctl's kind of locks."""
-    return os.environ.get("ETCDCTL_API", "") == "3"
+def style_flag(parser: Parser) -> None:
+    """Add the flag that selects etcd's recipe."""
+    parser.add_argument(
+        "--lock-style",
+        choices=STYLES,
+        help=f"exclude SDK clients (coordinator) or etcdctl (etcd); or set {STYLE_VARIABLE}",
+    )
 
 
-def warn_on_terminal(noun: str) -> None:
-    """Warn a person whose profile may set the variable; scripts keep etcdctl's exact output."""
-    if sys.stderr is not None and sys.stderr.isatty():
-        output.notify(
-            f"Warning: ETCDCTL_API=3 selects an etcd-style {noun}, which has no fencing and is "
-            f"separate from Coordinator's {noun} of the same name. Unset it to use Coordinator's."
+def is_chosen(flags: Namespace, *, may_be_etcdctl: bool = True) -> bool:
+    """Return whether the caller has chosen etcd's recipe.
+
+    Args:
+        flags: The command line.
+        may_be_etcdctl: Whether etcdctl accepts such a command line too.
+
+    Raises:
+        UsageError: Nothing was chosen, and ``ETCDCTL_API=3`` is set. That may come from a script
+            that shares its lock with etcdctl, or from a profile, so either guess could be wrong.
+    """
+    style = flags.lock_style or os.environ.get(STYLE_VARIABLE, "")
+    if style not in ("", *STYLES):
+        raise UsageError(f"{STYLE_VARIABLE}: must be {' or '.join(STYLES)}, not {style!r}")
+    if not style and may_be_etcdctl and os.environ.get("ETCDCTL_API") == "3":
+        raise UsageError(
+            "ETCDCTL_API=3 is set, and etcd's locks and elections are separate from Coordinator's; "
+            "pass --lock-style=coordinator to share this one with SDK clients, or "
+            f"--lock-style=etcd to share it with etcdctl, or set {STYLE_VARIABLE}"
         )
+    return style == "etcd"
 
 
 class Claim(NamedTuple):
@@ -61,13 +80,22 @@ class Claim(NamedTuple):
 
 
 @contextlib.asynccontextmanager
-async def claimed(client: Client, name: str, value: bytes, ttl: float) -> AsyncIterator[Claim]:
-    """Create a key in the queue of a name, and delete it at the end."""
+async def acquired(
+    context: Context, client: Client, name: str, value: bytes, ttl: float
+) -> AsyncIterator[Claim]:
+    """Create a key in the queue of a name, wait until it is first, and delete it at the end."""
+    timeout = context.flags.timeout
     async with client.leases.grant(max(ttl, SHORTEST_TTL)) as lease:
         key = kv.encode(f"{name}/{lease.id:x}")
         is_new = Compare(CompareTarget.CREATE, CompareResult.EQUAL, key, 0)
         result = await client.kv.txn([is_new], [Put(key, value, lease.id)])
-        yield Claim(key, lease, result.revision)
+        claim = Claim(key, lease, result.revision)
+        try:
+            async with asyncio.timeout(timeout):
+                await wait_until_first(client, name, claim)
+        except TimeoutError:
+            raise CommandError(f"{name!r} was not acquired within {timeout:g} s") from None
+        yield claim
 
 
 async def wait_until_first(client: Client, name: str, claim: Claim) -> None:
@@ -90,20 +118,9 @@ async def wait_until_first(client: Client, name: str, claim: Claim) -> None:
                 break
 
 
-async def _wait_for_turn(context: Context, client: Client, name: str, claim: Claim) -> None:
-    """Wait for the front of the queue, within the timeout."""
-    timeout = context.flags.timeout
-    try:
-        async with asyncio.timeout(timeout):
-            await wait_until_first(client, name, claim)
-    except TimeoutError:
-        raise CommandError(f"{name!r} was not acquired within {timeout:g} s") from None
-
-
 async def lock(context: Context, client: Client, name: str, command: list[str]) -> None:
     """Acquire a lock, and hold it until a signal or while a command runs."""
-    async with claimed(client, name, b"", context.flags.ttl) as claim:
-        await _wait_for_turn(context, client, name, claim)
+    async with acquired(context, client, name, b"", context.flags.ttl) as claim:
         if not command:
             await _hold(context, claim, b"", "session expired")
             return
@@ -122,8 +139,7 @@ async def lock(context: Context, client: Client, name: str, command: list[str]) 
 async def elect(context: Context, client: Client, name: str, value: bytes) -> None:
     """Become the leader, and resign after a signal."""
     ttl = ELECTION_TTL if context.flags.ttl is None else context.flags.ttl
-    async with claimed(client, name, value, ttl) as claim:
-        await _wait_for_turn(context, client, name, claim)
+    async with acquired(context, client, name, value, ttl) as claim:
         await _hold(context, claim, value, "elect: session expired")
 
 

@@ -9,13 +9,13 @@ from coordinator.cli import output
 from coordinator.cli.command import reads
 from coordinator.cli.domains import listing
 from coordinator_sdk.protocol.schedules import RUNNING
-from coordinator_sdk.schedules import Schedules, planned_of
+from coordinator_sdk.schedules import planned_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.cli.command import CommandSet, Context
-    from coordinator_sdk.protocol.schedules import ScheduledRunInfo, ScheduleInfo, ScheduleResult
+    from coordinator_sdk.protocol.schedules import ScheduledRunInfo, ScheduleInfo
 
 
 def add(command_set: CommandSet) -> None:
@@ -65,6 +65,17 @@ def lines(schedule: ScheduleInfo) -> Iterator[str]:
 
 ls = listing.ls("schedules", ("SCHEDULE", "EVERY", "ZONE", "NEXT", "WORKERS", "LAST RUN"), _row)
 show = listing.show("schedules", lines)
+pause = listing.change(
+    lambda client, name: client.schedules.pause(name),
+    "schedule {} paused",
+    "schedule {} is already paused",
+)
+resume = listing.change(
+    lambda client, name: client.schedules.resume(name),
+    "schedule {} resumed",
+    "schedule {} is not paused",
+)
+remove = listing.change(lambda client, name: client.schedules.remove(name), "schedule {} removed")
 
 
 async def run(context: Context) -> None:
@@ -76,34 +87,6 @@ async def run(context: Context) -> None:
     output.answer(
         context, value, f"schedule {output.clean(name)} will run as soon as a worker is ready"
     )
-
-
-async def pause(context: Context) -> None:
-    """Pause a schedule."""
-    await _change(context, Schedules.pause, "paused", "is already paused")
-
-
-async def resume(context: Context) -> None:
-    """Resume a schedule."""
-    await _change(context, Schedules.resume, "resumed", "is not paused")
-
-
-async def remove(context: Context) -> None:
-    """Remove a schedule."""
-    await _change(context, Schedules.remove, "removed", "removed")
-
-
-async def _change(
-    context: Context,
-    change: Callable[[Schedules, str], Awaitable[ScheduleResult]],
-    done: str,
-    unchanged: str,
-) -> None:
-    [name] = context.arguments(1, 1)
-    async with context.client() as client:
-        result = await change(client.schedules, name)
-    word = done if result.changed else unchanged
-    output.answer(context, result, f"schedule {output.clean(name)} {word}")
 
 
 def planned(run: ScheduledRunInfo) -> str:

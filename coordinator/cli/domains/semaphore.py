@@ -67,6 +67,12 @@ def lines(info: SemaphoreInfo) -> Iterator[str]:
 
 ls = listing.ls("semaphores", ("SEMAPHORE", "PERMITS", "TAKEN", "WAITING"), _row)
 show = listing.show("semaphores", lines)
+remove = listing.change(
+    lambda client, name: client.semaphores.remove(name),
+    "semaphore {} removed",
+    "semaphore {} does not exist",
+    fields=("changed", "revision"),
+)
 
 
 async def resize(context: Context) -> None:
@@ -77,16 +83,6 @@ async def resize(context: Context) -> None:
         changed = await client.semaphores.resize(name, permits)
         value = {"name": name, "limit": permits, "revision": changed.revision}
         output.answer(context, value, f"semaphore {output.clean(name)} has {permits} permits")
-
-
-async def remove(context: Context) -> None:
-    """Remove a resized semaphore."""
-    (name,) = context.arguments(1, 1)
-    async with context.client() as client:
-        result = await client.semaphores.remove(name)
-    words = "removed" if result.changed else "does not exist"
-    value = {"name": name, "changed": result.changed, "revision": result.revision}
-    output.answer(context, value, f"semaphore {output.clean(name)} {words}")
 
 
 async def force_release(context: Context) -> None:

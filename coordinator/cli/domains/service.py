@@ -14,6 +14,7 @@ from coordinator.cli.domains.check_command import run_check
 from coordinator.cli.domains.unknown_names import hinted
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, pairs, seconds
+from coordinator.wire.addresses import with_port
 from coordinator_sdk._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES
 from coordinator_sdk.errors import CoordinatorError, NotFound
 from coordinator_sdk.probes import Grpc, Http, Https, Tcp
@@ -158,7 +159,7 @@ async def show(context: Context) -> None:
         rows = [
             (
                 instance.instance,
-                address(instance),
+                with_port(instance.address, instance.port),
                 status(instance),
                 output.since(instance.registered_ms),
                 instance.zone,
@@ -169,12 +170,6 @@ async def show(context: Context) -> None:
             for instance in instances
         ]
         tables.show(context, TITLES, rows, instances)
-
-
-def address(instance: Instance) -> str:
-    """Format address and port as in a URL."""
-    host = f"[{instance.address}]" if ":" in instance.address else instance.address
-    return f"{host}:{instance.port}" if instance.port else host
 
 
 def status(instance: Instance) -> str:
@@ -314,5 +309,5 @@ def _print_change(context: Context, before: Instance | None, after: Instance | N
     assert instance is not None
     what = "DOWN" if after is None else "UP" if before is None else "CHANGE"
     name = f"{instance.service}/{instance.instance}"
-    line = f"{what:<6} {name} {address(instance)} {status(instance)}"
+    line = f"{what:<6} {name} {with_port(instance.address, instance.port)} {status(instance)}"
     output.answer(context, {"event": what, "instance": instance}, output.clean(line))

@@ -32,6 +32,7 @@ def add(group: CommandSet) -> None:
     )
     summary = "reply to each request with the output of a command"
     serve_parser = group.command("serve", serve, "<pattern> -- <command> [arguments]", summary, 1)
+    serve_parser.child_position = 1
     serve_parser.epilog = (
         "The command receives the payload on standard input. Its environment contains "
         "COORD_TOPIC and one variable per header, such as COORD_HEADER_CURRENCY for the currency "

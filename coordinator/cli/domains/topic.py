@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator.cli import output, tables
 from coordinator.cli.domains import listing, messages, publishing, signals
 from coordinator.cli.errors import CommandError, UsageError
-from coordinator.cli.values import integer, pairs, seconds
+from coordinator.cli.values import integer, pairs, seconds, size_bytes
 from coordinator_sdk.errors import NotFound
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def add(command_set: CommandSet) -> None:
     for flag, parse, about in (
         ("--max-age", seconds, "how long to keep messages, e.g. 24h"),
         ("--max-messages", integer, "how many messages to keep"),
-        ("--max-bytes", integer, "how many bytes to keep"),
+        ("--max-bytes", size_bytes, "how many bytes to keep, e.g. 10MiB"),
     ):
         for add_limit in (create_flag, rule_flag):
             add_limit(flag, type=_or_default(parse), help=f"{about}; 0 for no limit, or 'default'")
@@ -131,7 +131,6 @@ async def remove_rule(context: Context) -> None:
 
 async def rules(context: Context) -> None:
     """List the retention rules."""
-    context.arguments(0, 0)
     async with context.client() as client:
         found = await client.topics.rules(revision=context.revision)
     rows = [

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
 from coordinator.cli.errors import BAD_CONNECTION, CommandError, UsageError
-from coordinator.cli.values import hexadecimal
 from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
 from coordinator_sdk import Client, CoordinatorError, LeaseNotFound
 
@@ -36,11 +35,6 @@ def add(command_set: CommandSet) -> None:
     command("list", list_all, "", "list the leases")
     keep = command("keep-alive", keep_alive, "<id>", "keep renewing a lease")
     keep.add_argument("--once", action="store_true", help="renew the lease once and exit")
-
-
-def _id(context: Context) -> int:
-    [text] = context.arguments(1, 1)
-    return hexadecimal(text, "<id>")
 
 
 async def grant(context: Context) -> None:
@@ -71,7 +65,7 @@ def _print_ttl(
 
 async def revoke(context: Context) -> None:
     """Revoke a lease."""
-    lease = _id(context)
+    lease = context.id_argument()
     async with context.client() as client:
         try:
             result = await client.leases.revoke(lease)
@@ -86,7 +80,7 @@ async def revoke(context: Context) -> None:
 
 async def timetolive(context: Context) -> None:
     """Show the remaining time to live of a lease."""
-    lease = _id(context)
+    lease = context.id_argument()
     async with context.client() as client:
         info = await client.leases.ttl(lease, keys=context.flags.keys)
         gone = info.remaining_ms < 0
@@ -111,7 +105,6 @@ async def timetolive(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the leases."""
-    context.arguments(0, 0)
     async with context.client() as client:
         leases = await client.leases.list()
         if context.is_json:
@@ -127,7 +120,7 @@ async def list_all(context: Context) -> None:
 
 async def keep_alive(context: Context) -> None:
     """Renew a lease, once or until it ends."""
-    lease = _id(context)
+    lease = context.id_argument()
     async with context.client() as client:
         try:
             while True:

@@ -47,7 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             "this host's address; by default, the one used to reach the cluster",
         ),
         ("--datacenter", "NAME", "dc1", "the datacenter that clients see"),
-        ("--namespace", "NAME", "default", "the namespace of the services"),
+        ("--namespace", "NAME", None, "the services' namespace; COORDINATOR_NAMESPACE by default"),
         (
             "--session-ttl",
             "SECONDS",
@@ -81,15 +81,18 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
     """
     from coordinator.agent.settings import Settings
     from coordinator.api.checks import check_name
-    from coordinator_sdk.client import endpoints_of
+    from coordinator_sdk.client import endpoints_of, namespace_of
+    from coordinator_sdk.credentials import tls_of
     from coordinator_sdk.errors import InvalidRequest
 
     node = arguments.node or socket.gethostname()
+    namespace = namespace_of(os.environ) if arguments.namespace is None else arguments.namespace
     try:
-        urls = tuple(endpoint.url for endpoint in endpoints_of((arguments.endpoints,)))
+        endpoints = endpoints_of((arguments.endpoints,), has_tls=tls_of(os.environ) is not None)
+        urls = tuple(endpoint.url for endpoint in endpoints)
         check_name("--node", node)
         check_name("--datacenter", arguments.datacenter)
-        check_name("--namespace", arguments.namespace)
+        check_name("--namespace", namespace)
     except InvalidRequest as error:
         raise ConfigError([str(error)]) from None
     if ":" in node:
@@ -108,7 +111,7 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
         node=node,
         advertise=_host_address(arguments.advertise, urls),
         datacenter=arguments.datacenter,
-        namespace=arguments.namespace,
+        namespace=namespace,
         session_ttl=_session_ttl(arguments.session_ttl),
         spread=arguments.spread,
         config_dirs=tuple(arguments.config_dir),
@@ -140,7 +143,10 @@ def _session_ttl(text: str) -> float:
 
 def _host_address(given: str, urls: tuple[str, ...]) -> HostAddress:
     from coordinator.agent.address import HostAddress, address_facing
+    from coordinator_sdk.protocol.services import is_wildcard
 
+    if is_wildcard(given):
+        raise ConfigError(["--advertise: must not be a wildcard; omit it to detect the address"])
     if given:
         return HostAddress(given)
     if detected := address_facing(urls):

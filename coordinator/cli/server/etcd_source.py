@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from coordinator.config import Address
 from coordinator_sdk import TLS
 from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import KeyValue, LeaseInfo
@@ -70,19 +71,18 @@ class Source:
     """
 
     def __init__(self, url: str, cacert: str = "", cert: str = "", key: str = "") -> None:
+        from coordinator.net.http_client import connections, send
+
         parts = urlsplit(url)
         self._url = mask_url(url)
         self._token = ""
         self._prefix = ""
-        host, port = parts.hostname or "", parts.port or 2379
-        self._connection: http.client.HTTPConnection
-        if parts.scheme == "https":
-            context = TLS(cacert or None, cert or None, key or None).context()
-            self._connection = http.client.HTTPSConnection(
-                host, port, timeout=TIMEOUT_SECONDS, context=context
-            )
-        else:
-            self._connection = http.client.HTTPConnection(host, port, timeout=TIMEOUT_SECONDS)
+        scheme = "https" if parts.scheme == "https" else "http"
+        self._base = str(Address(scheme, parts.hostname or "", parts.port or 2379))
+        tls = (
+            TLS(cacert or None, cert or None, key or None).context() if scheme == "https" else None
+        )
+        self._send = partial(send, connections(tls), "POST", timeout=TIMEOUT_SECONDS)
 
     def ask(self, route: str, **body: Any) -> Any:
         """Call a route of the gateway, and return the decoded response.
@@ -108,19 +108,13 @@ class Source:
         )
 
     def _post(self, path: str, body: dict[str, Any]) -> tuple[int, Any]:
-        headers = {"content-type": "application/json"}
-        if self._token:
-            headers["authorization"] = self._token
+        headers = {"authorization": self._token} if self._token else {}
         try:
-            self._connection.request("POST", path, json.dumps(body), headers)
-            response = self._connection.getresponse()
-            data = response.read()
-        except (OSError, http.client.HTTPException) as error:
-            raise SourceError(f"{self._url}: {str(error) or type(error).__name__}") from None
-        if response.status == 404:
-            return 404, {}
+            status, data = self._send(self._base + path, headers=headers, json=body)
+        except OSError as error:
+            raise SourceError(f"{self._url}: {error}") from None
         try:
-            return response.status, json.loads(data)
+            return status, {} if status == 404 else json.loads(data)
         except ValueError:
             raise SourceError(f"{self._url}: the response is not JSON") from None
 

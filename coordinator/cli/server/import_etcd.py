@@ -1,7 +1,7 @@
 """The command ``coordinator import-etcd``: copy a live etcd into a backup.
 
 The data is loaded into a temporary member that serves no clients, which then writes the backup. A
-restored backup starts at least 2**40 revisions later, so clients never see a revision go back.
+restored backup starts at the time in microseconds, so clients never see a revision go back.
 """
 
 from __future__ import annotations
@@ -10,14 +10,14 @@ import asyncio
 import os
 import sys
 import tempfile
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
-from coordinator.cli import terminal
+from coordinator.cli import prompt, terminal
 from coordinator.cli.server.etcd_source import Contents, Source, SourceError
 from coordinator.config import ConfigError, resolve
-from coordinator.state.machine.restore import REVISIONS_SKIPPED
 from coordinator_sdk.credentials import secret_of
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth
@@ -72,7 +72,8 @@ def run(arguments: argparse.Namespace) -> int:
     name, _, password = arguments.user.partition(":")
     try:
         if name and not password:
-            password = secret_of(os.environ, "COORDCTL_PASSWORD") or _ask_password(name)
+            password = secret_of(os.environ, "COORDCTL_PASSWORD")
+            password = password or prompt.ask(f"Password of {name}: ", sys.stderr)
             if not password:
                 return _fail(f"--user {name}: a password is required")
         source = Source(arguments.source, arguments.cacert, arguments.cert, arguments.key)
@@ -82,10 +83,10 @@ def run(arguments: argparse.Namespace) -> int:
             # A lease with 0 s left still has its keys; they expire soon after the start.
             for lease in contents.leases:
                 lease.ttl_ms = max(lease.remaining_ms, 1000)
-        if contents.revision >= REVISIONS_SKIPPED:
+        if contents.revision >= (first := time.time_ns() // 1000):
             return _fail(
                 f"the source's revision {contents.revision} is too high: a restored cluster "
-                f"starts at revision {REVISIONS_SKIPPED}, so clients would see revisions decrease"
+                f"starts at revision {first}, so clients would see revisions decrease"
             )
         backup = asyncio.run(_write_backup(contents, path))
     except (SourceError, CoordinatorError, ConfigError, OSError) as error:
@@ -105,12 +106,6 @@ def _is_http_url(url: str) -> bool:
 def _fail(text: str) -> int:
     terminal.print_error(f"coordinator import-etcd: {text}")
     return 1
-
-
-def _ask_password(name: str) -> str:
-    from coordinator.cli import prompt
-
-    return prompt.ask(f"Password of {name}: ", sys.stderr)
 
 
 def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None:

@@ -24,7 +24,7 @@ def configure(level: str, log_format: str) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
-    for name in ("uvicorn", "uvicorn.error", "asyncio", "aiosqlite", "alembic"):
+    for name in ("uvicorn", "uvicorn.error", "asyncio", "aiosqlite", "alembic", "httpcore"):
         logging.getLogger(name).setLevel(logging.WARNING)
     logging.getLogger("uvicorn.error").addFilter(_explain_cancellation)
     logging.getLogger("asyncio").addFilter(_is_not_about_dropped_output)

@@ -60,19 +60,16 @@ class Systemd:
 
 
 @contextlib.asynccontextmanager
-async def reporting_startup(
-    node: Node, systemd: Systemd, first_s: float = FIRST_SECONDS
-) -> AsyncIterator[None]:
+async def reporting_startup(node: Node, systemd: Systemd) -> AsyncIterator[None]:
     """Periodically report which members a starting member is waiting for.
 
     Args:
         node: The member.
         systemd: Receives the status, and extensions of its start timeout.
-        first_s: Seconds until the first report.
     """
 
     async def report() -> None:
-        pause_s = first_s
+        pause_s = FIRST_SECONDS
         while True:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_SECONDS_MAX)

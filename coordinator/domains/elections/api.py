@@ -17,7 +17,7 @@ from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.elections import model
 from coordinator.domains.elections.commands import DOMAIN
 from coordinator.domains.elections.events import EVENTS
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
     ElectionCancel,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.domains.groups import model
 from coordinator.domains.groups.model import GroupCount, GroupRecord, MemberTicket, decode_place
-from coordinator.state.domain import DomainTxn, session_record
+from coordinator.state.domain import DomainTxn, session_record, store_record
 from coordinator.state.grants.grant_records import Holder, decode_holder, encode, permit_key
 from coordinator.state.grants.lock_queue import LockQueue
 from coordinator.state.grants.queue import GrantQueue
@@ -44,9 +44,6 @@ if TYPE_CHECKING:
 
 class GroupQueue(GrantQueue):
     """The members of all groups, behind the interface of `GrantQueue`."""
-
-    def __init__(self) -> None:
-        super().__init__(model.DOMAIN, GroupResult)
 
     def grant_key(self, claim: OwnerRequest) -> bytes:
         """Return the key of the record of the member that a request names."""
@@ -364,14 +361,9 @@ class _Roster:
     def save(self) -> None:
         """Write the records that have changed; delete those of a group without members."""
         for kind, record in (("group", self.group), ("count", self.count)):
-            if not self.count.members:
-                self._txn.delete(self._key(kind))
-                continue
-            before, value = self._txn.get(self._key(kind)), encode(record)
-            if before is None or before.value != value:
-                self._txn.put(self._key(kind), value)
+            store_record(self._txn, self._key(kind), encode(record) if self.count.members else None)
 
 
-MEMBERS = GroupQueue()
+MEMBERS = GroupQueue(model.DOMAIN, GroupResult)
 PARTS = LockQueue("locks", GroupResult)
 """Each part of a group's work is a lock, named ``<group>/<number>``."""

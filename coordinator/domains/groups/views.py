@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from coordinator.domains.groups import model
 from coordinator.domains.groups.membership import MEMBERS
 from coordinator.state.grants.grant_records import decode_holder
-from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView
+from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.groups import GroupInfo, GroupPlace
 
@@ -71,21 +71,12 @@ def _member(
     held = records.get(model.member_key(namespace, name, place))
     if held is None:
         return None
-    holder = decode_holder(held.value)
-    return GroupPlace(
-        rank=place.rank,
-        token=model.member_token(place, held),
-        session=place.session,
-        owner=place.owner,
-        ticket=ticket,
-        since_ms=holder.since_ms,
-        has_arrived=bool(group.generation)
-        and place.has_arrived(group.generation, group.next_barrier),
-        reason=holder.reason,
-        application=holder.application,
-        host=holder.host,
-        pid=holder.pid,
+    holder, token = decode_holder(held.value), model.member_token(place, held)
+    has_arrived = bool(group.generation) and place.has_arrived(group.generation, group.next_barrier)
+    member: GroupPlace = client_struct(
+        GroupPlace, held, holder, rank=place.rank, token=token, has_arrived=has_arrived
     )
+    return member
 
 
 VIEW = GroupView()

@@ -22,6 +22,7 @@ from msgspec import Struct
 
 from coordinator.state.domain import DomainTxn, ListableRecords, Records
 from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.grants.grant_views import client_struct
 from coordinator.state.grants.queue import ExclusiveQueue
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
@@ -134,13 +135,5 @@ def _run(record: RunRecord) -> JobRun:
 
 def _runner(record: KeyValue) -> JobRunner:
     holder = decode_holder(record.value)
-    return JobRunner(
-        token=record.create_revision,
-        session=record.lease,
-        owner=holder.owner,
-        since_ms=holder.since_ms,
-        work=holder.reason,
-        application=holder.application,
-        host=holder.host,
-        pid=holder.pid,
-    )
+    runner: JobRunner = client_struct(JobRunner, record, holder, work=holder.reason)
+    return runner

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.field_rules import check_count
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change
 from coordinator.api.route import Route
@@ -29,8 +28,6 @@ from coordinator_sdk.protocol.limits import (
     check_units,
 )
 
-ENDED_MAX = 100
-"""Most earlier batches that one `LimitTake` can settle."""
 RATE_DESCRIPTIONS = {
     "rate": "Units refilled every per_ms; all callers must agree.",
     "per_ms": "Period of the rate, in milliseconds; at most a day.",
@@ -45,7 +42,6 @@ def _check_take(request: LimitTake) -> None:
     check_grant(request)
     check_rate(request.rate, request.per_ms, request.burst)
     check_units("units", request.units, 1, UNITS_MAX)  # The burst in force is checked when applied.
-    check_count("ended", request.ended, ENDED_MAX, "batches")
     for number, batch in enumerate(request.ended):
         check_units(f"ended[{number}].used", batch.used, 0, UNITS_MAX)
 

@@ -22,12 +22,14 @@ That is within the second of slack that the guarantee allows.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import msgspec
+from msgspec import Struct
 from msgspec.structs import replace
 
 from coordinator.state import growth
+from coordinator.state.domain import store_record
 from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.grant_records import (
     Limit,
@@ -36,7 +38,6 @@ from coordinator.state.grants.grant_records import (
     is_held_by,
 )
 from coordinator.state.grants.permits import PermitQueue
-from coordinator.state.grants.requests import GrantRequest
 from coordinator.wire import features, systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.errors import LimitDiffers
@@ -50,10 +51,7 @@ from coordinator_sdk.protocol.limits import (
 from coordinator_sdk.protocol.tickets import EXPIRED, TicketState
 
 if TYPE_CHECKING:
-    from msgspec import Struct
-
     from coordinator.state.domain import DomainTxn
-    from coordinator.state.grants.requests import Claim
     from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.limits import LimitCharge, LimitResize, LimitTake
 
@@ -73,9 +71,11 @@ _BY_CLIENTS, _BY_OPERATOR = 1, 0
 """The values of `LimitRecord.named`: who has set the rate."""
 
 
-class RefillRequest(GrantRequest, Protocol):
-    """Names a limit, with a reading of the clock of the leader of a term."""
+class LimitRefill(Struct, array_like=True, tag="limits.refill"):
+    """A reading of the leader's clock, by which a limit is refilled."""
 
+    namespace: str
+    name: str
     term: int
     clock_ms: int
 
@@ -193,6 +193,7 @@ class BudgetQueue(PermitQueue):
     """The units of all rate limits, and the queues for them."""
 
     noun = "limit"
+    _waits_for_recovery = False  # Units exclude nobody.
 
     def acquire(self, txn: DomainTxn, request: LimitTake) -> TicketState:
         """End the batches that a request reports as ended, then grant or queue a new one."""
@@ -249,10 +250,6 @@ class BudgetQueue(PermitQueue):
         return self._result(txn.revision, True)
 
     def settle(self, txn: DomainTxn, request: LimitSettle) -> Struct:
-        """Release a batch, of which the request says how much was used."""
-        return self.release(txn, request, request.used)
-
-    def release(self, txn: DomainTxn, request: Claim, used: int = 0) -> Struct:
         """End a batch, and grant its unused units to waiters.
 
         Raises:
@@ -260,7 +257,7 @@ class BudgetQueue(PermitQueue):
         """
         held, ticket = self._require_holder(txn, request)
         self._finish(txn, request, ticket)
-        self._end_batch(txn, request.namespace, request.name, held, used)
+        self._end_batch(txn, request.namespace, request.name, held, request.used)
         return self._result(txn.revision, True)
 
     def _end_batch(
@@ -271,7 +268,7 @@ class BudgetQueue(PermitQueue):
         txn.delete(self.ticket_key(namespace, name, batch.ticket))
         self._settle(txn, namespace, name, batch.permits, min(used, batch.permits))
 
-    def _take_back(
+    def _end_grant(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str = ""
     ) -> Struct:
         """End a batch of which nothing was used."""
@@ -288,7 +285,7 @@ class BudgetQueue(PermitQueue):
             budget.spend(units, used)
             self._grant_waiters(txn, namespace, name, budget)
 
-    def refill(self, txn: DomainTxn, request: RefillRequest) -> None:
+    def refill(self, txn: DomainTxn, request: LimitRefill) -> None:
         """Refill a limit, and grant the waiters for which there are enough units now."""
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
@@ -384,18 +381,13 @@ class BudgetQueue(PermitQueue):
     def _store_limit(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Write the limit, its refill mark and its idle timer."""
         assert isinstance(limit, LimitRecord)
-        key, value = self.limit_key(namespace, name), encode_budget(limit)
-        before = txn.get(key)
-        if before is None or before.value != value:
-            txn.put(key, value)
+        key = self.limit_key(namespace, name)
+        store_record(txn, key, encode_budget(limit))
         has_waiters = not self._is_queue_empty(txn, namespace, name)
-        due = due_key(namespace, name)
         # A try starts the clock at once, not only when it is reported.
         tried = limit.taken if limit.is_tried and limit.term != txn.meta.term else 0
-        if not has_waiters and (limit.used + tried) * BURST_PARTS < limit.burst:
-            txn.delete(due)
-        elif txn.get(due) is None:
-            txn.put(due, b"")
+        is_due = has_waiters or (limit.used + tried) * BURST_PARTS >= limit.burst
+        store_record(txn, due_key(namespace, name), b"" if is_due else None)
         if not has_waiters and not limit.taken:  # Else the timer is set when the last batch ends.
             txn.set_timer(key, limit.full_in_ms())
 

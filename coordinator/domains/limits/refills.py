@@ -13,8 +13,14 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.api.duties import RangeScan, is_on_duty
 from coordinator.api.reading import NowView
-from coordinator.domains.limits.budgets import BUDGETS, BURST_PARTS, all_due, decode_budget, due_key
-from coordinator.domains.limits.commands import LimitRefill
+from coordinator.domains.limits.budgets import (
+    BUDGETS,
+    BURST_PARTS,
+    LimitRefill,
+    all_due,
+    decode_budget,
+    due_key,
+)
 from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.state.grants.grant_records import decode_waiter
 from coordinator.wire import systemkey

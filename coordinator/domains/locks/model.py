@@ -26,9 +26,6 @@ LOCKS = LockQueue("locks", LockReleaseResult)
 class LockView(GrantView[LockInfo, LockHolder]):
     """Builds the `LockInfo` that clients get."""
 
-    def __init__(self) -> None:
-        super().__init__(LOCKS, LockInfo, LockHolder, LockWaiter)
-
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
         """Return the ranges of the records that `show` reads."""
         return [
@@ -81,4 +78,4 @@ class LockView(GrantView[LockInfo, LockHolder]):
         return info
 
 
-VIEW = LockView()
+VIEW = LockView(LOCKS, LockInfo, LockHolder, LockWaiter)

@@ -36,10 +36,10 @@ def apply_txn(txn: DomainTxn, request: LockTxn) -> TxnResult:
     """Run a transaction, if its locks are free.
 
     Raises:
-        Conflict: One of them has a holder or a waiter.
+        Conflict: One of them has a holder or a waiter, or may have one from before a recovery.
     """
     for name in (request.name, *request.also):
-        if not is_free(txn, request.namespace, name):
+        if txn.recovery_reason or not is_free(txn, request.namespace, name):
             txn.note_contention(request.namespace, name)
             raise Conflict(
                 f"somebody has lock {name!r} or waits for it: take it, and guard the transaction",

@@ -23,9 +23,10 @@ from typing import Final
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from coordinator.state.domain import DomainTxn, ListableRecords, Records
-from coordinator.state.grants.grant_records import Holder, decode_holder
+from coordinator.state.grants.grant_records import NOBODY, decode_holder
 from coordinator.state.grants.grant_views import GrantView
 from coordinator.state.grants.queue import ExclusiveQueue
 from coordinator.state.grants.requests import Claim
@@ -135,25 +136,13 @@ decode_run = msgspec.msgpack.Decoder(ScheduledRunInfo).decode
 class WorkerQueue(ExclusiveQueue):
     """The workers of schedules: each waits for a lock, which it holds while it runs."""
 
+    _waits_for_recovery = False  # The commands that start a run are refused instead.
+
     def close(self, txn: DomainTxn, namespace: str, name: str) -> None:
         """Let the cluster hold the lock, so that workers wait for the next planned time."""
         key = self.holder_key(namespace, name)
         txn.delete(key)
-        txn.put(
-            key,
-            msgspec.msgpack.encode(
-                Holder(
-                    owner="",
-                    ticket="",
-                    since_ms=txn.meta.clock_ms,
-                    reason="",
-                    application="",
-                    host="",
-                    pid=0,
-                    value=b"",
-                )
-            ),
-        )
+        txn.put(key, msgspec.msgpack.encode(replace(NOBODY, since_ms=txn.meta.clock_ms)))
 
     def open(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         """Free the lock; return the holder record of the first worker, if one was waiting."""

@@ -7,11 +7,9 @@ from __future__ import annotations
 
 from coordinator.state.domain import Records
 from coordinator.state.grants.deadlocks import blocked, fill_waits
-from coordinator.state.grants.grant_records import decode_limit, decode_permit_holder, decode_waiter
-from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
+from coordinator.state.grants.grant_records import decode_limit
+from coordinator.state.grants.grant_views import PermitView
 from coordinator.state.grants.permits import SemaphoreQueue
-from coordinator.wire import systemkey
-from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreHolder,
     SemaphoreInfo,
@@ -22,42 +20,18 @@ from coordinator_sdk.protocol.semaphores import (
 SEMAPHORES = SemaphoreQueue("semaphores", SemaphoreResult)
 
 
-class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):
+class SemaphoreView(PermitView[SemaphoreInfo, SemaphoreHolder]):
     """Builds the `SemaphoreInfo` that clients get."""
-
-    listed = "limit"
-
-    def __init__(self) -> None:
-        self.queue = SEMAPHORES
 
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
         """Return the ranges of the records that `show` reads."""
-        key = SEMAPHORES.limit_key(namespace, name)
-        holders, waiters = SEMAPHORES.holders(namespace, name), SEMAPHORES.waiters(namespace, name)
-        holders_waits = blocked(SEMAPHORES.domain, namespace, name)
-        return [(key, key + b"\0"), holders, waiters, holders_waits]
+        return [*super().ranges(namespace, name), blocked(SEMAPHORES.domain, namespace, name)]
 
     def show(self, records: Records, namespace: str, name: str) -> SemaphoreInfo:
-        """Return a semaphore with its holders and waiters; one that is not in use has limit 0."""
-        info = self._summary(records, namespace, name)
-        info.holders = [
-            client_struct(SemaphoreHolder, record, decode_permit_holder(record.value))
-            for record in records.scan(
-                *SEMAPHORES.holders(namespace, name), limit=WAITERS_SHOWN_MAX
-            )
-        ]
+        """Return a semaphore with its holders, what they wait for, and its waiters."""
+        info: SemaphoreInfo = super().show(records, namespace, name)
         fill_waits(records, SEMAPHORES.domain, namespace, name, info.holders)
-        info.queue = [
-            client_struct(SemaphoreWaiter, record, decode_waiter(record.value))
-            for record in records.scan(
-                *SEMAPHORES.waiters(namespace, name), limit=WAITERS_SHOWN_MAX
-            )
-        ]
         return info
-
-    def summary(self, records: Records, namespace: str, held: KeyValue) -> SemaphoreInfo:
-        """Return a semaphore without its holders and waiters."""
-        return self._summary(records, namespace, str(systemkey.unpack(held.key)[3]))
 
     def _summary(self, records: Records, namespace: str, name: str) -> SemaphoreInfo:
         info = SemaphoreInfo(namespace, name)
@@ -69,4 +43,4 @@ class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):
         return info
 
 
-VIEW = SemaphoreView()
+VIEW = SemaphoreView(SEMAPHORES, SemaphoreHolder, SemaphoreWaiter)

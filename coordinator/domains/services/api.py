@@ -10,7 +10,6 @@ from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import (
     check_choice,
-    check_count,
     invalid,
 )
 from coordinator.api.http.routes import HISTORY_ERRORS
@@ -32,7 +31,7 @@ from coordinator.domains.services.registration_rules import (
 )
 from coordinator.domains.services.totals import ServiceTally
 from coordinator.node.node import Node
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import errors
 from coordinator_sdk.protocol._filters import ANY_STATUS, version_filter
 from coordinator_sdk.protocol.kv import Watch
@@ -49,16 +48,21 @@ from coordinator_sdk.protocol.services import (
     ServiceSetStatus,
     ServiceSnapshot,
     ServiceWatch,
+    is_wildcard,
 )
 
 
 def _admit_register(connection: Connection, id: int, request: ServiceRegister) -> None:
-    """Check that the probe is allowed, and that the user may have one more instance.
+    """Check the address, that the probe is allowed, and that the user may have one more instance.
 
     Raises:
-        InvalidRequest: The operator does not allow the probe.
+        InvalidRequest: The address is a wildcard, or the operator does not allow the probe.
         Exhausted: The user's limit is reached.
     """
+    # A running instance must be able to register again, whatever address it was admitted with.
+    if is_wildcard(request.address) and not request.renews:
+        rule = "is a wildcard; register the host name or IP address that callers connect to"
+        raise invalid("address", f"{request.address!r} {rule}")
     if request.probe is not None:
         networks = networks_of(connection.node.config.probe_networks)
         is_name = bool(networks) and not is_ip(request.address)  # Resolved at each probe.
@@ -91,7 +95,6 @@ def _check_discover(request: ServiceDiscover) -> None:
 
 
 def _check_history(request: ServiceHistory) -> None:
-    check_count("instances", request.instances, history.INSTANCES_MAX)
     for index, instance in enumerate(request.instances):
         check_name(f"instances[{index}]", instance)
 

@@ -21,7 +21,7 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.exceptions import ProtocolError
 
-from coordinator.domains.services.networks import Networks, host_and_port, unmapped
+from coordinator.domains.services.networks import Networks, unmapped
 from coordinator.domains.services.probing import REASON_CHARACTERS
 from coordinator.net import lookups
 from coordinator.net.probing import (
@@ -32,7 +32,8 @@ from coordinator.net.probing import (
     read_status,
     tls_context,
 )
-from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, Probe, ProbeOptions
+from coordinator.wire.addresses import with_port
+from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, ProbeOptions
 
 READ_BYTES: Final = 4096
 """The most that is read of a gRPC response, or searched for a reason in an HTTP body."""
@@ -61,14 +62,20 @@ class Dialer:
 
     async def ask(self, instance: Instance, options: ProbeOptions | None = None) -> str:
         """Probe an instance; return why it fails, or an empty string if it passes."""
-        assert instance.probe is not None
+        probe = instance.probe
+        assert probe is not None
         options = options or ProbeOptions()
         try:
             async with AsyncExitStack() as stack:
-                reader, writer = await self._connect(stack, instance, options)
-                return await _probe(instance, instance.probe, options, reader, writer)
+                streams = await self._connect(stack, instance, options)
+                authority = with_port(options.server_name or instance.address, instance.port)
+                if probe.kind == HTTP:
+                    return await _probe_http(authority, probe.target, options.headers, *streams)
+                if probe.kind == GRPC:
+                    return await _probe_grpc(authority, probe.target, *streams)
+                return ""
         except ProtocolError:
-            return f"the response is not valid for {instance.probe.kind} probes"
+            return f"the response is not valid for {probe.kind} probes"
         except ssl.SSLCertVerificationError as error:
             return f"certificate verification failed: {error.verify_message}"[:REASON_CHARACTERS]
         except ssl.SSLError as error:
@@ -107,21 +114,6 @@ class Dialer:
 
 async def _system_addresses(name: str, port: int) -> list[str]:
     return [address for address, _ in await lookups.resolve(name, port)]
-
-
-async def _probe(
-    instance: Instance,
-    probe: Probe,
-    options: ProbeOptions,
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-) -> str:
-    authority = host_and_port(options.server_name or instance.address, instance.port)
-    if probe.kind == HTTP:
-        return await _probe_http(authority, probe.target, options.headers, reader, writer)
-    if probe.kind == GRPC:
-        return await _probe_grpc(authority, probe.target, reader, writer)
-    return ""
 
 
 async def _probe_http(

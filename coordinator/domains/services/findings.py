@@ -17,8 +17,9 @@ from coordinator.domains.services import model
 from coordinator.domains.services.model import DEFAULT_STATUSES
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
+from coordinator.wire.addresses import with_port
 from coordinator_sdk.protocol.monitoring import FindingProcess
-from coordinator_sdk.protocol.services import CRITICAL, DRAINING, MAINTENANCE, STATUSES
+from coordinator_sdk.protocol.services import _FAILED, CRITICAL, DRAINING, MAINTENANCE, STATUSES
 
 if TYPE_CHECKING:
     from coordinator.api.monitoring.object_scan import Name
@@ -62,6 +63,7 @@ class ServiceScan(VanishingScan):
     noun = "service"
     operations = OPERATIONS | {EXPIRY, _REGISTER}
     vanished_kind = VANISHED
+    departure = "services.deregister"
 
     def __init__(self, node: Node) -> None:
         self._failures: dict[Name, dict[str, _Failures]] = {}
@@ -99,7 +101,7 @@ class ServiceScan(VanishingScan):
                 self._served_until_ms[service] = now_ms
             if has_expired:
                 self._record_failure(before, now_ms, _EXPIRED)
-            elif after is not None and after.status == CRITICAL:
+            elif after is not None and after.status == CRITICAL and not _failure_of(after):
                 self._record_failure(before, now_ms, after.status_reason)
 
     def _record_exit(self, instance: Instance, exit: crash_loops.Exit) -> None:
@@ -123,6 +125,10 @@ class ServiceScan(VanishingScan):
         """Name an instance, unless it had been taken out of service."""
         instance = model.decode_instance(value)
         return None if instance.status in _ON_PURPOSE else _located(instance)
+
+    def failure_of(self, operation: str, value: bytes) -> str:
+        """Return the reason of an instance that an exception has deregistered."""
+        return _failure_of(model.decode_instance(value)) if operation == self.departure else ""
 
     # ------------------------------------------------------------- checks
 
@@ -190,12 +196,14 @@ class ServiceScan(VanishingScan):
     def _vanished(self, service: Name) -> ClusterFinding | None:
         if (vanishing := self.reportable_vanishing(service)) is None:
             return None
+        cause = f"The session of its last instance, {vanishing.last}, expired"
+        if vanishing.failure:
+            cause = f"Its last instance, {vanishing.last}, left because {vanishing.failure}"
         return self.finding(
             VANISHED,
             service,
             vanishing.since_ms,
-            f"Service {_named(service)} has no instances left. The session of its last instance, "
-            f"{vanishing.last}, expired",
+            f"Service {_named(service)} has no instances left. {cause}",
             "The process has crashed, is hung, or cannot reach the cluster. Restart it, and check "
             "that it registers",
             coordctl("service show", *service),
@@ -262,6 +270,12 @@ class ServiceScan(VanishingScan):
         return failures.count > 2 or status in DEFAULT_STATUSES
 
 
+def _failure_of(instance: Instance) -> str:
+    """Return the reason that an SDK sets before it deregisters an instance after an exception."""
+    reason = instance.sources.process_reason if instance.sources else ""
+    return reason if reason.startswith(_FAILED) else ""
+
+
 def _is_restart(before: KeyValue, after: KeyValue) -> bool:
     """Return whether a registration comes from a new server, not from another of its workers."""
     if before.lease == after.lease:
@@ -280,7 +294,7 @@ def _located(instance: Instance) -> str:
     """Name an instance with its address, unless its ID already contains that."""
     address = instance.address
     if address and instance.port:
-        address = f"[{address}]:{instance.port}" if ":" in address else f"{address}:{instance.port}"
+        address = with_port(address, instance.port)
     return repr(instance.instance) + ("" if address in instance.instance else f" at {address}")
 
 

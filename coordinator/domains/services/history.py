@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.departures import departures
+from coordinator.api.item_limits import INSTANCES_MAX
 from coordinator.api.login.authorization import authorize
 from coordinator.api.monitoring.domain_events import EXPIRY
 from coordinator.api.revisions import authors_of, newest_in_turns, values_of
@@ -28,11 +29,8 @@ if TYPE_CHECKING:
 
     from coordinator.api.connection import Connection
     from coordinator.node.node import Node
-    from coordinator.state.keyspace.records import Version
     from coordinator.state.keyspace.space import Space
-    from coordinator_sdk.protocol.kv import KeyValue
 
-INSTANCES_MAX: Final = 100
 CHANGES_MAX: Final = 20
 """Most status changes of one instance in an answer."""
 VERSIONS_MAX: Final = 200
@@ -62,21 +60,13 @@ def _last_changes(store: Space, start: bytes, end: bytes) -> Iterator[tuple[int,
     """Yield the revision of the last change of each key in a range, including deleted keys."""
     for keys in store.all_chunks(start, end, KEYS_PER_TURN):
         for key in keys:
-            if versions := _versions(store, key, 1):
+            if versions := store.versions(key, 1):
                 yield versions[-1].mod_revision, key
-
-
-def _versions(store: Space, key: bytes, count: int) -> list[KeyValue | Version]:
-    """Return the last versions of a record, including deletions, the newest last."""
-    versions: list[KeyValue | Version] = [*store.history.get(key, [])[-count:]]
-    if (live := store.live.get(key)) is not None:
-        versions.append(live)
-    return versions[-count:]
 
 
 async def _history(node: Node, key: bytes) -> InstanceHistory | None:
     keyspace = node.keyspace
-    versions = _versions(keyspace.stores[SYSTEM], key, VERSIONS_MAX)
+    versions = keyspace.stores[SYSTEM].versions(key, VERSIONS_MAX)
     values = iter(await values_of(node, [each for each in versions if each.version]))
     authors = await authors_of(node, [each.mod_revision for each in versions if not each.version])
     changes: list[StatusChange] = []

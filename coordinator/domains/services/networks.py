@@ -54,11 +54,6 @@ def is_ip(address: str) -> bool:
     return True
 
 
-def host_and_port(host: str, port: int) -> str:
-    """Join host and port as in a URL, with brackets around an IPv6 address."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
 def unmapped(address: str) -> str:
     """Unwrap an IPv4-mapped address such as ``::ffff:10.0.0.7``; return others as they are."""
     try:

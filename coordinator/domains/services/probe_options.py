@@ -7,10 +7,10 @@ from typing import Final
 
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import check_count, invalid
+from coordinator.api.item_limits import PROBE_HEADERS_MAX
 from coordinator_sdk.protocol.services import HTTP, Probe, ProbeOptions
 
 SUCCESSES_MAX: Final = 1000
-HEADERS_MAX: Final = 16
 HEADER_BYTES_MAX: Final = 4096
 """The limit for the names and values of all headers together."""
 RESERVED_HEADERS: Final = frozenset(
@@ -43,7 +43,7 @@ def check_probe_options(probe: Probe | None, options: ProbeOptions) -> None:
 
 def _check_headers(headers: dict[str, str]) -> None:
     field = "probe_options.headers"
-    check_count(field, headers, HEADERS_MAX, "entries")
+    check_count(field, headers, PROBE_HEADERS_MAX, "entries")
     if sum(len(name) + len(value) for name, value in headers.items()) > HEADER_BYTES_MAX:
         raise invalid(field, f"must be at most {HEADER_BYTES_MAX} bytes in total")
     for name, value in headers.items():

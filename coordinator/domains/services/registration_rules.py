@@ -14,6 +14,7 @@ from coordinator.api.field_rules import (
     check_session,
     invalid,
 )
+from coordinator.api.item_limits import INCARNATIONS_MAX, METADATA_MAX, TAGS_MAX
 from coordinator.domains.services.networks import is_ip
 from coordinator.domains.services.probe_options import check_probe_options
 from coordinator_sdk.protocol.services import (
@@ -31,9 +32,6 @@ from coordinator_sdk.protocol.services import (
 
 PORT_MAX = 65_535
 WEIGHT_MAX = 65_535
-TAGS_MAX = 64
-METADATA_MAX = 64
-INCARNATIONS_MAX = 64
 LABEL_BYTES_MAX = 256
 """Longest tag, and longest value of a field in `LABELS`."""
 LABELS = [

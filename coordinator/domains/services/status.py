@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from coordinator.domains.services import model
 from coordinator.domains.services.model import StoredInstance, StoredSources
+from coordinator.state.domain import store_record
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.services import (
@@ -185,24 +186,12 @@ def store_overrides(txn: DomainTxn, names: Names, sources: StoredSources) -> boo
     override.incarnation = sources.incarnation
     value = msgspec.msgpack.encode(override) if override.operator or override.host else None
     key = model.override_key(*names)
-    has_changed = _store(txn, key, value)
+    has_changed = store_record(txn, key, value)
     if has_changed and value is None:
         txn.cancel_timer(key)
     elif has_changed:
         txn.set_timer(key, OVERRIDE_SWEEP_MS)
-    return _store(txn, model.maintenance_key(*names), maintenance) or has_changed
-
-
-def _store(txn: DomainTxn, key: bytes, value: bytes | None) -> bool:
-    """Write a record, or delete it if ``value`` is None; return whether it has changed."""
-    record = txn.get(key)
-    if value == (None if record is None else record.value):
-        return False
-    if value is None:
-        txn.delete(key)
-    else:
-        txn.put(key, value)
-    return True
+    return store_record(txn, model.maintenance_key(*names), maintenance) or has_changed
 
 
 def sweep_override(txn: DomainTxn, key: bytes) -> None:

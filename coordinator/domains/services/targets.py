@@ -29,13 +29,13 @@ from coordinator.api.http.routes import (
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh, joined, read_long
 from coordinator.domains.services import model
-from coordinator.domains.services.networks import host_and_port
+from coordinator.wire.addresses import with_port
 from coordinator_sdk.errors import NoLeader
 from coordinator_sdk.protocol._filters import ANY_STATUS
 from coordinator_sdk.protocol.services import STATUSES, ServiceDiscover, ServiceWatch
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.api.reading import View
     from coordinator.state.keyspace.ranges import Steps
@@ -68,7 +68,7 @@ def target_of(instance: Instance) -> str:
         return address if _HOST_AND_PORT.fullmatch(address) else ""
     if not address or "/" in address:
         return ""
-    return host_and_port(address, port)
+    return with_port(address, port)
 
 
 def labels_of(instance: Instance) -> dict[str, str]:
@@ -87,20 +87,16 @@ def labels_of(instance: Instance) -> dict[str, str]:
     return {_META + name: text for name, text in labels.items()}
 
 
-def _groups(instances: Iterable[Instance]) -> list[dict[str, Any]]:
-    return [
-        {"targets": [target], "labels": labels_of(instance)}
-        for instance in instances
-        if (target := target_of(instance))
-    ]
-
-
 def _chosen_groups(
     view: View, queries: Sequence[ServiceDiscover]
 ) -> Iterator[list[dict[str, Any]]]:
     for query in queries:
         for portion in model.discover(view, query):
-            yield _groups(portion)
+            yield [
+                {"targets": [target], "labels": labels_of(instance)}
+                for instance in portion
+                if (target := target_of(instance))
+            ]
 
 
 @router.get(

@@ -90,10 +90,6 @@ class ServiceTally(NamedTally):
             lambda: self.unavailable,
         )
 
-    def add(self, kind: str, record: KeyValue) -> None:
-        """Count an instance."""
-        self._count(record, 1)
-
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count an instance that was added, changed or removed."""
         if before is not None:

@@ -4,8 +4,7 @@ A message is a system key that is written once, under its topic and sequence num
 records and their invariants, and `api` declares the operations. "One publish" in ARCHITECTURE.md
 follows a message through the code.
 
-**Writing.** `publishing` only validates. Most publishes are applied by the fast path in
-`plain_publishes`, and the others by `commands`, which defines the result for both. `batches`
+**Writing.** `publishing` only validates. `commands` applies a publish, `batches`
 implements ``publish_many``, and `message_ids` detects a message that is published twice.
 
 **Reading.** A subscription is not replicated: its client keeps the position, and any member can

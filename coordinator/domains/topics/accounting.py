@@ -32,7 +32,7 @@ MESSAGE_HEAD_BYTES_MAX: Final = 64
 _GROUP_STATE: Final = (
     *("cursor", "ready", "indexed", "queued", "deferred", "sweep", "holders", "dead_bytes"),
     *("batch", "again", "later", "aside", "stray", "overflow", "busy", "parked", "held"),
-    "suspects",
+    *("suspects", "holding", "holds_changed"),
 )
 
 
@@ -65,7 +65,9 @@ def _replayed_bytes(record: KeyValue) -> int:
 ACCOUNTING: Final = Accounting(
     kinds={
         "topic": objects("topics", _topic_bytes),
-        **dict.fromkeys(("floor", "leftovers", "ids", "rules", "idle"), overhead("topics")),
+        **dict.fromkeys(
+            ("floor", "leftovers", "ids", "rules", "idle", "survey"), overhead("topics")
+        ),
         **dict.fromkeys((traces.KIND, traces.SUMMARIES), overhead("topics")),
         "message": objects("messages"),
         **dict.fromkeys(("id", "recent"), parts("messages")),

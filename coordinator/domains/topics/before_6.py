@@ -9,7 +9,7 @@ from coordinator.state.domain import DomainTxn
 def age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     """Delete the expired messages, including the newest one."""
     _, last = model.bounds(txn, namespace, topic, record)
-    tick_ms = retention.age_tick_ms(record.retention)
+    tick_ms = retention.age_tick_ms(record.retention.max_age_ms)
     record.marks.append(last)
     if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
         aged = record.marks.pop(0)
@@ -22,5 +22,5 @@ def age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) ->
     if last < record.first_sequence:
         record.marks = []
     else:
-        txn.set_timer(model.timer_key("age", namespace, topic), tick_ms)
+        txn.set_timer(model.key_of("age", namespace, topic), tick_ms)
     model.write_topic(txn, namespace, topic, record)

@@ -34,18 +34,13 @@ def delete(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> N
     message_ids.stop_aging(txn, namespace, topic)
     leftovers.remove(txn, namespace, topic, LEFTOVERS)
     retention.drop_up_to(txn, namespace, topic, record, sequence=None)
-    txn.cancel_timer(model.timer_key("age", namespace, topic))
+    txn.cancel_timer(model.key_of("age", namespace, topic))
     model.write_topic(txn, namespace, topic, record)
-    _schedule_forgetting(txn, namespace, topic)
-
-
-def _schedule_forgetting(txn: DomainTxn, namespace: str, topic: str) -> None:
-    """Start the timer that deletes the record of a deleted topic."""
     is_space_short = txn.format >= features.EARLY_FORGETTING and txn.uses_allowance(
         namespace, DELETED_KEPT_BELOW_PERCENT
     )
     kept_ms = SLICE_PAUSE_MS if is_space_short else DELETED_KEPT_MS
-    txn.set_timer(model.timer_key("forget", namespace, topic), kept_ms)
+    txn.set_timer(model.key_of("forget", namespace, topic), kept_ms)
 
 
 def forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
@@ -54,7 +49,4 @@ def forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> N
     deleted_topics.on_forget(txn, namespace, topic, record)
     if txn.format >= features.TOPIC_TRACES:
         traces.leave(txn, namespace, topic, record)
-    key, used = model.floor_key(namespace), record.first_sequence - 1
-    floor = txn.get(key)
-    if used > (0 if floor is None else model.decode_floor(floor.value)):
-        txn.put(key, model.encode(used))
+    model.raise_floor(txn, model.floor_key(namespace), record.first_sequence - 1)

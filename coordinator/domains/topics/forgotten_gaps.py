@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from coordinator.domains.topics.traces import Trace
+    from coordinator.state.domain import Records
     from coordinator_sdk.protocol.topics import TopicSubscribe
 
 POSITIONS_PER_STEP: Final = 100
@@ -49,7 +50,7 @@ class ForgottenGaps:
         self._has_doubtful_position = False
         """Whether a summary may cover messages after one of those positions."""
 
-    def prepare(self, records: model.TopicRecords) -> bool:
+    def prepare(self, records: Records) -> bool:
         """Look up more of the client's positions, if that is needed; True once `find` can run."""
         namespace, pattern = self._request.namespace, self._request.pattern
         if not (model.is_wildcard(pattern) and traces.summaries(records, namespace, pattern)):
@@ -60,7 +61,7 @@ class ForgottenGaps:
                 self._locate(records, topic, position)
         return len(positions) < POSITIONS_PER_STEP
 
-    def _locate(self, records: model.TopicRecords, topic: str, position: int) -> None:
+    def _locate(self, records: Records, topic: str, position: int) -> None:
         namespace = self._request.namespace
         trace = traces.read(records, namespace, topic)
         if trace is None and not self._has_doubtful_position:
@@ -74,7 +75,7 @@ class ForgottenGaps:
         self._located_revision = max(self._located_revision, revision - 1)
 
     def find(
-        self, records: model.TopicRecords, revision: int, sent_to: int, positions: Mapping[str, int]
+        self, records: Records, revision: int, sent_to: int, positions: Mapping[str, int]
     ) -> list[TopicGap]:
         """Return the gaps that have arisen since the last call.
 
@@ -148,7 +149,7 @@ class ForgottenGaps:
         return self._is_wanted(summary, position)
 
 
-def _revision_of(records: model.TopicRecords, namespace: str, topic: str, sequence: int) -> int:
+def _revision_of(records: Records, namespace: str, topic: str, sequence: int) -> int:
     """Return the revision of a message that is retained or was the last to go; otherwise 0."""
     if message := records.get(model.message_key(namespace, topic, sequence)):
         return message.mod_revision

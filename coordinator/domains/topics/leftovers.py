@@ -43,12 +43,7 @@ class LeftoversRecord(Struct, array_like=True):
     after: bytes = b""
 
 
-_encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(LeftoversRecord).decode
-
-
-def _key(namespace: str, topic: str) -> bytes:
-    return systemkey.pack(namespace, model.DOMAIN, KIND, topic)
 
 
 def find(records: Records, namespace: str, topic: str, key: bytes) -> KeyValue | None:
@@ -59,7 +54,7 @@ def find(records: Records, namespace: str, topic: str, key: bytes) -> KeyValue |
 
 def is_leftover(records: Records, namespace: str, topic: str, stored: KeyValue) -> bool:
     """Return whether a record of a topic is left from before the topic was deleted."""
-    left = records.get(_key(namespace, topic))
+    left = records.get(model.key_of(KIND, namespace, topic))
     return left is not None and stored.create_revision <= _decode(left.value).revision
 
 
@@ -83,7 +78,7 @@ def _remove_slice(
     left: LeftoversRecord,
     kinds: Mapping[str, Remove],
 ) -> None:
-    key, order, room = _key(namespace, topic), list(kinds), SLICE_MAX
+    key, order, room = model.key_of(KIND, namespace, topic), list(kinds), SLICE_MAX
     for kind in order[order.index(left.kind) :]:
         start, end = systemkey.children(namespace, model.DOMAIN, kind, topic)
         if kind == left.kind and left.after:
@@ -94,7 +89,7 @@ def _remove_slice(
                 kinds[kind](txn, stored)
         room -= len(records)
         if not room:
-            txn.put(key, _encode(LeftoversRecord(left.revision, kind, records[-1].key)))
+            txn.put(key, model.encode(LeftoversRecord(left.revision, kind, records[-1].key)))
             txn.set_timer(key, model.SLICE_PAUSE_MS)
             return
     txn.delete(key)

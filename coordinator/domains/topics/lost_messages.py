@@ -16,6 +16,8 @@ from coordinator_sdk.protocol.topics import TopicGap
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from coordinator.state.domain import Records
+
 
 class LostMessages:
     """Compares a client's positions with the topics as they were at the last kept revision.
@@ -33,7 +35,7 @@ class LostMessages:
         self._positions = iter(positions.items())
         self._kept_revision = kept_revision
 
-    def find(self, records: model.TopicRecords) -> list[TopicGap]:
+    def find(self, records: Records) -> list[TopicGap]:
         """Compare some more positions, and return the gaps among them."""
         positions = list(islice(self._positions, POSITIONS_PER_STEP))
         self.is_done = len(positions) < POSITIONS_PER_STEP
@@ -46,7 +48,7 @@ class LostMessages:
                 gaps.append(TopicGap(topic, kept + 1, position))
         return gaps
 
-    def _last_kept(self, records: model.TopicRecords, topic: str) -> int:
+    def _last_kept(self, records: Records, topic: str) -> int:
         """Return the last sequence that the failover kept; 0 if there is none, or it is unknown."""
         namespace, revision = self._namespace, self._kept_revision
         record = model.read_topic(records, namespace, topic)

@@ -69,14 +69,9 @@ class AgesRecord(Struct, array_like=True):
     forgotten: int = 0
 
 
-_encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(IdRecord).decode
 _decode_ages = msgspec.msgpack.Decoder(AgesRecord).decode
 _decode_id = msgspec.msgpack.Decoder(str).decode
-
-
-def _key(kind: str, namespace: str, topic: str, *rest: str | int) -> bytes:
-    return systemkey.pack(namespace, model.DOMAIN, kind, topic, *rest)
 
 
 def _last_number(txn: DomainTxn, namespace: str, topic: str) -> int:
@@ -112,7 +107,7 @@ def earlier_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult
         AlreadyExists: It has another payload.
     """
     namespace, topic, id = command.namespace, command.topic, command.id
-    stored = leftovers.find(txn, namespace, topic, _key("id", namespace, topic, id))
+    stored = leftovers.find(txn, namespace, topic, model.key_of("id", namespace, topic, id))
     if stored is None:
         return None
     record = _decode(stored.value)
@@ -125,14 +120,14 @@ def remember(txn: DomainTxn, command: TopicPublish, sequence: int) -> None:
     """Store the id of a message that is being published."""
     namespace, topic = command.namespace, command.topic
     number = _last_number(txn, namespace, topic) + 1
-    key = _key("id", namespace, topic, command.id)
+    key = model.key_of("id", namespace, topic, command.id)
     txn.delete(key)  # A record may be left from before the topic was deleted.
-    txn.put(key, _encode(IdRecord(sequence, number, _digest(command.payload))))
-    txn.put(_key("recent", namespace, topic, number), _encode(command.id))
+    txn.put(key, model.encode(IdRecord(sequence, number, _digest(command.payload))))
+    txn.put(model.key_of("recent", namespace, topic, number), model.encode(command.id))
     _forget_oldest(txn, namespace, topic, number - IDS_MAX, limit=2)
-    ages = _key(KIND, namespace, topic)
+    ages = model.key_of(KIND, namespace, topic)
     if txn.get(ages) is None:
-        txn.put(ages, _encode(AgesRecord()))
+        txn.put(ages, model.encode(AgesRecord()))
         txn.set_timer(ages, TICK_MS)
 
 
@@ -141,7 +136,7 @@ def _forget_oldest(txn: DomainTxn, namespace: str, topic: str, up_to: int, limit
     if up_to <= 0:
         return 0
     start, _ = systemkey.children(namespace, model.DOMAIN, "recent", topic)
-    end = _key("recent", namespace, topic, up_to + 1)
+    end = model.key_of("recent", namespace, topic, up_to + 1)
     oldest = txn.scan(start, end, limit=limit)
     for stored in oldest:
         forget(txn, stored)
@@ -152,7 +147,7 @@ def forget(txn: DomainTxn, recent: KeyValue) -> None:
     """Forget an id, given its ``recent`` record."""
     namespace, _, _, topic, number = systemkey.unpack(recent.key)
     txn.delete(recent.key)
-    key = _key("id", str(namespace), str(topic), _decode_id(recent.value))
+    key = model.key_of("id", str(namespace), str(topic), _decode_id(recent.value))
     stored = txn.get(key)
     if stored is not None and _decode(stored.value).number == number:
         txn.delete(key)
@@ -176,18 +171,18 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
             txn.delete(key)
             return
         ages.forgotten, pause_ms = 0, TICK_MS
-    txn.put(key, _encode(ages))
+    txn.put(key, model.encode(ages))
     txn.set_timer(key, pause_ms)
 
 
 def has_any(txn: DomainTxn, namespace: str, topic: str) -> bool:
     """Return whether a topic remembers an id."""
-    return txn.get(_key(KIND, namespace, topic)) is not None
+    return txn.get(model.key_of(KIND, namespace, topic)) is not None
 
 
 def stop_aging(txn: DomainTxn, namespace: str, topic: str) -> None:
     """Stop measuring how old the ids of a topic are, as it is deleted."""
-    key = _key(KIND, namespace, topic)
+    key = model.key_of(KIND, namespace, topic)
     txn.delete(key)
     txn.cancel_timer(key)
 

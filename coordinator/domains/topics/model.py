@@ -6,6 +6,7 @@
 ``(ns, topics, floor)``                        the floor: the highest sequence of any
                                                deleted topic whose record is gone
 ``("", topics, floor, ns)``                    the same for a namespace that was removed
+``(ns, topics, survey, "")``                   the progress of `quota_retention`
 ``(ns, topics, age|trim|forget, name)``        keys of timers; no records
 =============================================  ===========================================
 
@@ -29,15 +30,16 @@ Invariants:
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Any, Protocol
 
 import msgspec
 from msgspec import Struct
 
 from coordinator.domains.topics.patterns import pattern_prefix
-from coordinator.state.domain import DomainTxn, ListableRecords
+from coordinator.state.domain import DomainTxn, ListableRecords, Records, store_record
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol.kv import KeyValue
@@ -46,12 +48,12 @@ from coordinator_sdk.protocol.topics import (
     TopicInfo,
     TopicList,
     TopicMessage,
-    TopicPublish,
 )
 
 DOMAIN = "topics"
 HEADER_BYTES = 16
 """The fixed size that a message counts towards the byte limit, beside payload and headers."""
+_KEY_AND_HEAD_BYTES = 50
 PUBLISH_TRIM_MAX = 4
 """Most messages that one publish deletes; more than one, so that it catches up."""
 SLICE_PAUSE_MS = 5
@@ -90,6 +92,9 @@ class TopicRecord(Struct, array_like=True):
             same age was then set explicitly.
         skips_to_origin: Whether a reader below ``origin`` continues there. Such a position is in a
             forgotten topic of the same name, whose trace decides whether there is a gap.
+        set_limits: The limits that were set explicitly or by a rule, from format 10.
+        released: A sequence up to which no indexed group holds messages, and the revision at which
+            that was found; see `consumers.holding`.
     """
 
     retention: Retention
@@ -105,6 +110,13 @@ class TopicRecord(Struct, array_like=True):
     removal: Removal | None = None
     inherited_age_ms: int | None = Retention().max_age_ms
     skips_to_origin: bool = False
+    set_limits: list[str] = []
+    released: tuple[int, int] = (0, 0)
+
+    @property
+    def has_default_retention(self) -> bool:
+        """Whether nobody has set a limit, so that the topic yields to the quota."""
+        return not self.set_limits and self.retention == Retention()
 
     @property
     def has_own_age(self) -> bool:
@@ -157,20 +169,13 @@ class MessageRecord(MessageHead):
     headers: dict[str, str]
 
 
-class PlacedMessageRecord(MessageRecord):
-    """A stored message that followed ``position`` other writes of its revision, from format 6."""
-
-    position: int
-
-
-class _MessageAfterRemoval(PlacedMessageRecord):
-    """A stored message of a topic in which a publish has pushed out messages, from format 6."""
-
-    removal: Removal
-
-
 class _Placed(MessageHead):
-    """A message of which only the fields after the headers are needed."""
+    """A stored message without its content, but with the fields that follow it from format 6.
+
+    Attributes:
+        position: How many other writes of its revision it followed.
+        removal: The latest removal by a publish, if one has pushed out messages of the topic.
+    """
 
     payload: msgspec.Raw
     headers: msgspec.Raw
@@ -184,19 +189,8 @@ decode_topic = msgspec.msgpack.Decoder(TopicRecord).decode
 decode_message = msgspec.msgpack.Decoder(MessageRecord).decode
 decode_head = msgspec.msgpack.Decoder(MessageHead).decode
 decode_floor = msgspec.msgpack.Decoder(int).decode
-_decode_placed = msgspec.msgpack.Decoder(_Placed).decode
-
-
-class TopicRecords(Protocol):
-    """The system keyspace at one revision."""
-
-    def get(self, key: bytes) -> KeyValue | None:
-        """Read one record."""
-
-    def scan(
-        self, start: bytes, end: bytes, limit: int = 1, reverse: bool = False
-    ) -> list[KeyValue]:
-        """Read the records with start <= key < end."""
+_number_at = struct.Struct(">Q").unpack_from
+decode_placed = msgspec.msgpack.Decoder(_Placed).decode
 
 
 # ---------------------------------------------------------------- keys
@@ -215,7 +209,7 @@ def _messages(namespace: str, topic: str) -> tuple[bytes, bytes]:
 
 def message_key(namespace: str, topic: str, sequence: int) -> bytes:
     """Return the key of a message."""
-    return _messages(namespace, topic)[0] + systemkey.pack(sequence)
+    return _messages(namespace, topic)[0] + systemkey.number(sequence)
 
 
 def floor_key(namespace: str) -> bytes:
@@ -228,15 +222,16 @@ def removed_floor_key(namespace: str) -> bytes:
     return systemkey.pack("", DOMAIN, "floor", namespace)
 
 
-def timer_key(kind: str, namespace: str, topic: str) -> bytes:
-    """Return the key of one of a topic's timers: ``age``, ``trim`` or ``forget``."""
-    return systemkey.pack(namespace, DOMAIN, kind, topic)
+def key_of(kind: str, namespace: str, name: str, *rest: str | int) -> bytes:
+    """Return the key of a record or timer, such as a topic's ``age``, ``trim`` or ``forget``."""
+    return systemkey.pack(namespace, DOMAIN, kind, name, *rest)
 
 
+@lru_cache(maxsize=4096)
 def messages(namespace: str, topic: str, first: int = 0) -> tuple[bytes, bytes]:
     """Return the range of a topic's messages from a sequence on."""
     start, end = _messages(namespace, topic)
-    return (start + systemkey.pack(first) if first else start), end
+    return (start + systemkey.number(first) if first else start), end
 
 
 def every_message(namespace: str) -> tuple[bytes, bytes]:
@@ -258,24 +253,20 @@ def topics(namespace: str, pattern: str = ">", after: str = "") -> tuple[bytes, 
 
 def sequence_of(key: bytes) -> int:
     """Return the sequence of the message with this key."""
-    return int.from_bytes(key[-8:], "big")
+    sequence: int = _number_at(key, -8)[0]
+    return sequence
 
 
 def place_of(message: KeyValue) -> tuple[int, int]:
     """Return what sorts the messages of all topics in the order of publishing."""
-    return message.mod_revision, _decode_placed(message.value).position
+    return message.mod_revision, decode_placed(message.value).position
 
 
 def encode_message(message: MessageRecord, position: int, removal: Removal | None) -> bytes:
-    """Encode a message with those fields of format 6 that it needs."""
-    fields: tuple[Any, ...]
+    """Encode a message with those fields of format 6 that it needs; see `_Placed`."""
     if removal is not None:
-        fields = (*msgspec.structs.astuple(message), position, removal)
-        return encode(_MessageAfterRemoval(*fields))
-    if position:
-        fields = (*msgspec.structs.astuple(message), position)
-        return encode(PlacedMessageRecord(*fields))
-    return encode(message)
+        return encode((*msgspec.structs.astuple(message), position, removal))
+    return encode((*msgspec.structs.astuple(message), position) if position else message)
 
 
 def removal_up_to(message: KeyValue, revision: int) -> Removal:
@@ -283,17 +274,13 @@ def removal_up_to(message: KeyValue, revision: int) -> Removal:
     return Removal(revision, decode_head(message.value).timestamp_ms)
 
 
-def removal_in(message: KeyValue | None) -> Removal | None:
-    """Return the latest removal by a publish, up to and including that of this message."""
-    return None if message is None else _decode_placed(message.value).removal
-
-
 def latest_removal(
-    records: TopicRecords, namespace: str, topic: str, record: TopicRecord
+    records: Records, namespace: str, topic: str, record: TopicRecord
 ) -> Removal | None:
     """Return the latest removal of a topic's messages; None if there was none in format 6."""
     last = last_message(records, namespace, topic, record.first_sequence)
-    removals = [each for each in (record.removal, removal_in(last)) if each is not None]
+    by_publish = None if last is None else decode_placed(last.value).removal
+    removals = [each for each in (record.removal, by_publish) if each is not None]
     return max(removals, key=lambda each: each.revision, default=None)
 
 
@@ -329,39 +316,34 @@ def matches(pattern: str, topic: str) -> bool:
 
 def write_topic(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     """Store the record of a topic, if it has changed."""
-    key, value = topic_key(namespace, topic), encode_topic(record)
-    old = txn.get(key)
-    if old is None or old.value != value:
-        txn.put(key, value)
+    store_record(txn, topic_key(namespace, topic), encode_topic(record))
 
 
-def read_topic(records: TopicRecords, namespace: str, topic: str) -> TopicRecord | None:
+def raise_floor(txn: DomainTxn, key: bytes, used: int) -> None:
+    """Raise the floor with this key to a sequence, unless it is as high already."""
+    floor = txn.get(key)
+    if used > (0 if floor is None else decode_floor(floor.value)):
+        txn.put(key, encode(used))
+
+
+def read_topic(records: Records, namespace: str, topic: str) -> TopicRecord | None:
     """Read the record of a topic, which may be that of a deleted one; None if there is none."""
     stored = records.get(topic_key(namespace, topic))
     return None if stored is None else decode_topic(stored.value)
 
 
-def first_message(records: TopicRecords, namespace: str, topic: str, first: int) -> KeyValue | None:
+def first_message(records: Records, namespace: str, topic: str, first: int) -> KeyValue | None:
     """Return the oldest message from sequence ``first`` on."""
-    stored = records.scan(*messages(namespace, topic, first), limit=1)
+    start, end = messages(namespace, topic, first)
+    stored = records.scan(start, end, 1)
     return stored[0] if stored else None
 
 
-def last_message(records: TopicRecords, namespace: str, topic: str, first: int) -> KeyValue | None:
+def last_message(records: Records, namespace: str, topic: str, first: int) -> KeyValue | None:
     """Return the newest message, if its sequence is at least ``first``."""
-    stored = records.scan(*messages(namespace, topic, first), limit=1, reverse=True)
+    start, end = messages(namespace, topic, first)
+    stored = records.scan(start, end, 1, reverse=True)
     return stored[0] if stored else None
-
-
-def is_only_appended(request: TopicPublish) -> bool:
-    """Return whether a publish is a plain append: no id, guard, expected sequence or time."""
-    return not (
-        request.id
-        or request.guard is not None
-        or request.expected_sequence is not None
-        or request.delay_ms
-        or request.at_ms
-    )
 
 
 def message_bytes(payload: bytes, headers: dict[str, str]) -> int:
@@ -370,6 +352,11 @@ def message_bytes(payload: bytes, headers: dict[str, str]) -> int:
         return HEADER_BYTES + len(payload)
     size = sum([len(name) + len(value) for name, value in headers.items()])
     return HEADER_BYTES + len(payload) + size
+
+
+def stored_bytes(size: int, count: int, topic: str) -> int:
+    """Estimate what messages count toward a quota, given the sum of their `message_bytes`."""
+    return size + count * (OVERHEAD_BYTES + _KEY_AND_HEAD_BYTES + len(topic))
 
 
 def message_view(topic: str, record: KeyValue) -> TopicMessage:
@@ -385,9 +372,7 @@ def message_view(topic: str, record: KeyValue) -> TopicMessage:
     )
 
 
-def bounds(
-    records: TopicRecords, namespace: str, topic: str, record: TopicRecord
-) -> tuple[int, int]:
+def bounds(records: Records, namespace: str, topic: str, record: TopicRecord) -> tuple[int, int]:
     """Return the first sequence that can be read and the last one that was published."""
     first = first_message(records, namespace, topic, record.first_sequence)
     if first is None:
@@ -397,7 +382,7 @@ def bounds(
     return sequence_of(first.key), sequence_of(last.key)
 
 
-def topic_view(records: TopicRecords, namespace: str, topic: str, record: TopicRecord) -> TopicInfo:
+def topic_view(records: Records, namespace: str, topic: str, record: TopicRecord) -> TopicInfo:
     """Return the API's view of a topic."""
     info = TopicInfo(namespace, topic, record.retention, created_ms=record.created_ms)
     first = first_message(records, namespace, topic, record.first_sequence)
@@ -427,25 +412,9 @@ def live_topics(
 ) -> Iterator[list[tuple[str, TopicRecord]]]:
     """Yield the topics that match a pattern and are not deleted, by name, in portions."""
     for chunk in records.chunks(*topics(namespace, pattern, after)):
-        yield [
-            (topic, record) for topic, record in _matching(chunk, pattern) if not record.is_deleted
-        ]
-
-
-def next_topics(
-    records: ListableRecords, namespace: str, pattern: str, after: str
-) -> tuple[list[tuple[str, TopicRecord]], str]:
-    """Return the next portion of the topics that match a pattern, including deleted ones.
-
-    Returns:
-        The topics, and the name to continue after; empty if there are no more.
-    """
-    chunk = next(iter(records.chunks(*topics(namespace, pattern, after))), [])
-    return list(_matching(chunk, pattern)), topic_of(chunk[-1].key) if chunk else ""
-
-
-def _matching(chunk: list[KeyValue], pattern: str) -> Iterator[tuple[str, TopicRecord]]:
-    for record in chunk:
-        topic = topic_of(record.key)
-        if matches(pattern, topic):
-            yield topic, decode_topic(record.value)
+        portion = []
+        for stored in chunk:
+            topic = topic_of(stored.key)
+            if matches(pattern, topic) and not (record := decode_topic(stored.value)).is_deleted:
+                portion.append((topic, record))
+        yield portion

@@ -22,24 +22,18 @@ if TYPE_CHECKING:
 def on_removal(txn: DomainTxn, record: KeyValue) -> None:
     """Unindex a planned message, stop a topic's timers, and remember the used sequences."""
     namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
+    floor_key = model.removed_floor_key(namespace)
     if kind == PLANNED:
         planned_records.remove(txn, record)
     elif kind == idle.KIND:
         idle.cancel_timers(txn, namespace, names[0])
     elif kind == "floor":
-        _raise_floor(txn, namespace, model.decode_floor(record.value))
+        model.raise_floor(txn, floor_key, model.decode_floor(record.value))
     elif kind == "message":
         sequence = model.sequence_of(record.key)
         if txn.get(model.message_key(namespace, names[0], sequence + 1)) is None:
-            _raise_floor(txn, namespace, sequence)
+            model.raise_floor(txn, floor_key, sequence)
     elif kind == "topic":
         for timer in ("age", "trim", "forget"):
-            txn.cancel_timer(model.timer_key(timer, namespace, names[0]))
-        _raise_floor(txn, namespace, model.decode_topic(record.value).first_sequence - 1)
-
-
-def _raise_floor(txn: DomainTxn, namespace: str, used: int) -> None:
-    key = model.removed_floor_key(namespace)
-    floor = txn.get(key)
-    if used > (0 if floor is None else model.decode_floor(floor.value)):
-        txn.put(key, model.encode(used))
+            txn.cancel_timer(model.key_of(timer, namespace, names[0]))
+        model.raise_floor(txn, floor_key, model.decode_topic(record.value).first_sequence - 1)

@@ -33,7 +33,6 @@ from coordinator.domains.topics.forgotten_gaps import ForgottenGaps
 from coordinator.domains.topics.lost_messages import LostMessages
 from coordinator.domains.topics.model import TopicRecord
 from coordinator.state.domain import ListableRecords
-from coordinator_sdk.protocol._positions import LAST_REPEATED_MAX, progress_key
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
@@ -59,6 +58,9 @@ READ_AHEAD_TOTAL = 4096
 """Most messages that all cursors together read ahead, but each reads at least one."""
 FEW_TOPICS_MAX = 10
 """Most topics that a round opens without first searching for those that have changed."""
+LAST_REPEATED_MAX = 50
+"""Most topics of a start with the last messages, above which their end is announced. A client that
+sends only some of its positions would otherwise get the rest again after a reconnect."""
 
 Item = TopicMessages | TopicGap
 
@@ -82,7 +84,7 @@ class _Cursor:
 
 def _split_progress(request: TopicSubscribe, revision: int) -> tuple[TopicSubscribe, int]:
     """Separate the progress that a client has saved from its positions; 0 if it has none."""
-    key = progress_key(request.pattern)
+    key = f"progress of {request.pattern}"
     if key not in request.after:
         return request, 0
     after = dict(request.after)

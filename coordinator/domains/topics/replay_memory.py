@@ -148,7 +148,7 @@ def _remove(by_user: dict[str, dict[ReplayShare, _Value]], share: ReplayShare) -
 
 
 class ReplayShare:
-    """The part of the `ReplayMemory` that one subscription holds; see `fanout.MemoryShare`.
+    """The part of the `ReplayMemory` that one subscription holds.
 
     Attributes:
         user: The visitor.

@@ -19,12 +19,12 @@ and changing the maximum age restarts the count.
 from itertools import product, takewhile
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.consumers.holding import holding_groups, skip_removed
+from coordinator.domains.topics.consumers.holding import groups_behind, holding_groups, skip_removed
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, TopicRecord
 from coordinator.state.domain import DomainTxn
 from coordinator.wire import features
 from coordinator_sdk.protocol.kv import KeyValue
-from coordinator_sdk.protocol.topics import Retention, TopicPublish
+from coordinator_sdk.protocol.topics import TopicPublish
 
 AGE_TICKS = 8
 AGE_TICK_MIN_MS = 1000
@@ -54,24 +54,24 @@ def drop_up_to(
     trim(txn, namespace, topic, record)
 
 
-def age_tick_ms(retention: Retention) -> int:
-    """Return the duration of the age timer."""
-    return max(retention.max_age_ms // AGE_TICKS, AGE_TICK_MIN_MS)
+def age_tick_ms(max_ms: int) -> int:
+    """Return the duration of the timer that measures a maximum age or idle time."""
+    return max(max_ms // AGE_TICKS, AGE_TICK_MIN_MS)
 
 
 def start_aging(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     """Start the age timer, after a topic's first message or a change of its maximum age."""
-    key = model.timer_key("age", namespace, topic)
+    key = model.key_of("age", namespace, topic)
     if record.retention.max_age_ms <= 0:
         txn.cancel_timer(key)
     elif model.first_message(txn, namespace, topic, record.first_sequence) is not None:
-        txn.set_timer(key, age_tick_ms(record.retention))
+        txn.set_timer(key, age_tick_ms(record.retention.max_age_ms))
 
 
 def age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     """Delete the expired messages except the newest one, and tick again if any can still expire."""
     first, last = model.bounds(txn, namespace, topic, record)
-    tick_ms = age_tick_ms(record.retention)
+    tick_ms = age_tick_ms(record.retention.max_age_ms)
     record.marks.append(last)
     if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
         record.aged = record.marks.pop(0)
@@ -85,7 +85,7 @@ def age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) ->
     if first > last or (first == last and record.aged >= last):
         record.marks = []
     else:
-        txn.set_timer(model.timer_key("age", namespace, topic), tick_ms)
+        txn.set_timer(model.key_of("age", namespace, topic), tick_ms)
     model.write_topic(txn, namespace, topic, record)
 
 
@@ -94,7 +94,7 @@ def find_pushed_out(
 ) -> list[KeyValue]:
     """Return the messages that a new one pushes out, at most `PUBLISH_TRIM_MAX` + 1.
 
-    A work queue keeps copies of those that it has taken and not settled.
+    A group may keep copies of those that it has taken and not settled.
 
     Raises:
         TopicFull: A consumer group holds one of them. Nothing has been changed yet.
@@ -104,19 +104,20 @@ def find_pushed_out(
         limit = retention.max_messages
         if not limit or record.distance(record.first_sequence, sequence) < limit:
             return []
-
-    def is_over(message: KeyValue) -> bool:
-        return _is_over(record, message.key, message.value, sequence, cumulative)
-
-    oldest = model.first_message(txn, namespace, topic, 0)
-    if oldest is None or not is_over(oldest):
+    start, end = model.messages(namespace, topic)
+    pushed_out = txn.scan(start, end, 1)
+    oldest = pushed_out[0]  # The caller has found a last message.
+    if not _is_over(record, oldest.key, oldest.value, sequence, cumulative):
         return []
-    pushed_out = txn.scan(*model.messages(namespace, topic), limit=2)
-    if is_over(pushed_out[-1]):  # Rare: more than one.
-        pushed_out = txn.scan(*model.messages(namespace, topic), limit=model.PUBLISH_TRIM_MAX + 1)
-    # Decode no further than the fast path does, or a damaged message would fail only this one.
-    pushed_out = list(takewhile(is_over, pushed_out))
-    if groups := holding_groups(txn, namespace, topic):
+    for message in txn.scan(start, end, model.PUBLISH_TRIM_MAX + 1)[1:]:
+        if not _is_over(record, message.key, message.value, sequence, cumulative):
+            break
+        pushed_out.append(message)
+    released, newest = record.released, model.sequence_of(pushed_out[-1].key)
+    groups = groups_behind(txn, namespace, topic, record, newest)
+    if record.released != released:
+        model.write_topic(txn, namespace, topic, record)
+    if groups:
         live = [one for one in pushed_out if model.sequence_of(one.key) >= record.first_sequence]
         for message, group in product(live, groups):
             group.check_room(record, message, sequence)
@@ -129,7 +130,7 @@ def start_trimming(txn: DomainTxn, namespace: str, topic: str, record: TopicReco
     """Start the timer that deletes the excess messages, unless it is running."""
     if not record.is_trimming:
         record.is_trimming = True
-        txn.set_timer(model.timer_key("trim", namespace, topic), SLICE_PAUSE_MS)
+        txn.set_timer(model.key_of("trim", namespace, topic), SLICE_PAUSE_MS)
         model.write_topic(txn, namespace, topic, record)
 
 
@@ -150,10 +151,13 @@ def _is_over(record: TopicRecord, key: bytes, value: bytes, last: int, cumulativ
     return cumulative - model.decode_head(value).bytes_before > retention.max_bytes
 
 
-def trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+def trim(
+    txn: DomainTxn, namespace: str, topic: str, record: TopicRecord, surplus_up_to: int = 0
+) -> None:
     """Delete a slice of the excess messages, and set the timer if there are more.
 
-    Changes ``first_sequence`` and ``is_trimming`` of the record; the caller writes it.
+    The messages up to the sequence ``surplus_up_to`` also count as excess. The caller writes the
+    changed record.
     """
     newest = model.last_message(txn, namespace, topic, record.first_sequence)
     last = record.first_sequence - 1 if newest is None else model.sequence_of(newest.key)
@@ -161,20 +165,26 @@ def trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> Non
     slice_max = SLICE_MAX if txn.format >= features.LARGE_TRIM_SLICES else SLICE_MAX_BEFORE_4
     oldest = txn.scan(*model.messages(namespace, topic), limit=slice_max + 1)
     may_last_expire = txn.format < features.LAST_MESSAGE_KEPT
-    over, groups = 0, holding_groups(txn, namespace, topic)
-    for message in oldest:
+    expired_up_to = max(record.aged, surplus_up_to)
+
+    def is_excess(message: KeyValue) -> bool:
         sequence = model.sequence_of(message.key)
-        is_over = _is_over(record, message.key, message.value, last, cumulative)
-        is_expired = sequence <= record.aged and (sequence != last or may_last_expire)
-        if not is_over and not is_expired:
-            break
-        is_retained = sequence >= record.first_sequence
-        if is_retained and any(group.holds(message) for group in groups):
+        is_expired = sequence <= expired_up_to and (sequence != last or may_last_expire)
+        return _is_over(record, message.key, message.value, last, cumulative) or is_expired
+
+    over, excess = 0, list(takewhile(is_excess, oldest))
+    up_to = model.sequence_of(excess[-1].key) if excess else 0
+    groups = groups_behind(txn, namespace, topic, record, up_to) if excess else []
+    for message in excess:
+        is_retained = model.sequence_of(message.key) >= record.first_sequence
+        if is_retained and any(group.blocks(record, message) for group in groups):
             break
         over += 1
     if groups:
         skip_removed(txn, namespace, topic, record, oldest[:slice_max][:over])
     for message in oldest[:slice_max][:over]:
+        for group in groups if model.sequence_of(message.key) >= record.first_sequence else ():
+            group.keep(message)
         txn.delete(message.key)
     if over:
         last_deleted = oldest[min(over, slice_max) - 1]
@@ -185,7 +195,7 @@ def trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> Non
         if newest is not None and gone == last:
             record.last_revision = newest.mod_revision
     record.is_trimming = over > slice_max
-    key = model.timer_key("trim", namespace, topic)
+    key = model.key_of("trim", namespace, topic)
     if record.is_trimming:
         txn.set_timer(key, SLICE_PAUSE_MS)
     else:

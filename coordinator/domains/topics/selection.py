@@ -15,7 +15,7 @@ from coordinator.domains.topics import model
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from coordinator.state.domain import ListableRecords
+    from coordinator.state.domain import ListableRecords, Records
     from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.topics import TopicLast, TopicMessage
 
@@ -39,7 +39,7 @@ def is_selected(message: KeyValue, headers: Mapping[str, str]) -> bool:
 
 
 def first_where(
-    records: model.TopicRecords,
+    records: Records,
     namespace: str,
     topic: str,
     first: int,
@@ -68,9 +68,7 @@ def is_since(since_ms: int) -> Callable[[KeyValue], bool]:
     return lambda stored: model.decode_head(stored.value).timestamp_ms >= since_ms
 
 
-def last_up_to(
-    records: model.TopicRecords, namespace: str, topic: str, first: int, revision: int
-) -> int:
+def last_up_to(records: Records, namespace: str, topic: str, first: int, revision: int) -> int:
     """Find the sequence of the last message at or before a revision; 0 if there is none."""
     last = model.last_message(records, namespace, topic, first)
     if last is None or last.mod_revision <= revision:
@@ -84,7 +82,7 @@ def last_up_to(
 
 
 def selected(
-    records: model.TopicRecords,
+    records: Records,
     namespace: str,
     topic: str,
     first: int,

@@ -19,12 +19,12 @@ from msgspec.structs import replace
 from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
-from coordinator.api.session_end import SessionEndWatch, no_session
+from coordinator.api.session_end import SessionEndWatch
 from coordinator.domains.topics import model
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.replay_memory import ReplayMemory, ReplayShare
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.keyspace.refusals import lost_in_failover
 from coordinator.state.sessions import records
 from coordinator_sdk.errors import CoordinatorError, FutureRevision
@@ -105,7 +105,6 @@ class Feed:
     def __init__(self, node: Node, namespace: str) -> None:
         loop = asyncio.get_running_loop()
         self._node = node
-        self._range = model.every_message(namespace)
         self._watcher: Watcher | None = None
         self._topic_watcher: Watcher | None = None
         self.fanout = Fanout(
@@ -120,25 +119,14 @@ class Feed:
 
     def open(self) -> None:
         """Start the watches that are not running."""
+        fanout, watch_local = self.fanout, self._node.hub.watch_local
+        from_now = partial(Watch, start_revision=self._node.keyspace.revision + 1, space=SYSTEM)
         if self._watcher is None:
-            start, end = self._range
-            watch = Watch(
-                start, end, self._node.keyspace.revision + 1, no_delete=True, space=SYSTEM
-            )
-            self._watcher = self._node.hub.watch_local(watch, self.fanout.on_events, self._lost)
+            watch = from_now(*model.every_message(fanout.namespace), no_delete=True)
+            self._watcher = watch_local(watch, fanout.on_events, self._lost)
         if self._topic_watcher is None:
-            start, end = model.topics(self.fanout.namespace)
-            watch = Watch(
-                start,
-                end,
-                self._node.keyspace.revision + 1,
-                prev_kv=True,
-                no_put=True,
-                space=SYSTEM,
-            )
-            self._topic_watcher = self._node.hub.watch_local(
-                watch, self.fanout.on_topics_gone, self._lost_topics
-            )
+            watch = from_now(*model.topics(fanout.namespace), prev_kv=True, no_put=True)
+            self._topic_watcher = watch_local(watch, fanout.on_topics_gone, self._lost_topics)
 
     def _lost_topics(self, compact_revision: int) -> None:
         self._topic_watcher = None
@@ -250,7 +238,7 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
     if seen and (gap_end := node.keyspace.log.lost_until(seen + 1)):
         raise lost_in_failover(gap_end)
     if request.session and node.keyspace.get(SYSTEM, records.key(request.session)) is None:
-        raise no_session(request.session)
+        raise records.not_found(request.session)
     feed = feeds(node).get(request.namespace) or Feed(node, request.namespace)
     stream = SubscriptionStream(connection, id, feed)
     connection.open_stream(id, stream, request)

@@ -65,10 +65,6 @@ class TopicTally(NamedTally):
         """Reset the count of topics."""
         self.topics = 0
 
-    def add(self, kind: str, record: KeyValue) -> None:
-        """Count a topic, unless it is deleted."""
-        self.topics += _exists(record)
-
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count a topic that was created or deleted, or a message that was published."""
         if kind == "topic":

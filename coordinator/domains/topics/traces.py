@@ -24,7 +24,7 @@ from coordinator.wire import systemkey
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.state.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn, Records
 
 KIND: Final = "trace"
 SUMMARIES: Final = "summaries"
@@ -60,24 +60,17 @@ _decode = msgspec.msgpack.Decoder(Trace).decode
 _decode_summaries = msgspec.msgpack.Decoder(dict[str, Trace]).decode
 
 
-def key(namespace: str, topic: str) -> bytes:
-    """Return the key of a topic's trace."""
-    return systemkey.pack(namespace, model.DOMAIN, KIND, topic)
-
-
 def _summaries_key(namespace: str) -> bytes:
     return systemkey.pack(namespace, model.DOMAIN, SUMMARIES)
 
 
-def read(records: model.TopicRecords, namespace: str, topic: str) -> Trace | None:
+def read(records: Records, namespace: str, topic: str) -> Trace | None:
     """Return the trace of a topic, if it has one."""
-    stored = records.get(key(namespace, topic))
+    stored = records.get(model.key_of(KIND, namespace, topic))
     return None if stored is None else _decode(stored.value)
 
 
-def matching(
-    records: model.TopicRecords, namespace: str, pattern: str, since: int = 0
-) -> dict[str, Trace]:
+def matching(records: Records, namespace: str, pattern: str, since: int = 0) -> dict[str, Trace]:
     """Return the traces that match a wildcard pattern and were written after a revision."""
     prefix = pattern_prefix(pattern) or ""
     start, end = systemkey.text_prefix(namespace, model.DOMAIN, KIND, prefix=prefix)
@@ -89,14 +82,14 @@ def matching(
     }
 
 
-def summaries(records: model.TopicRecords, namespace: str, pattern: str) -> dict[str, Trace]:
+def summaries(records: Records, namespace: str, pattern: str) -> dict[str, Trace]:
     """Return the summaries that may cover a topic that matches a pattern."""
     stored = records.get(_summaries_key(namespace))
     every = {} if stored is None else _decode_summaries(stored.value)
     return {shape: summary for shape, summary in every.items() if _overlaps(pattern, shape)}
 
 
-def upper_bound(records: model.TopicRecords, namespace: str, topic: str) -> Trace | None:
+def upper_bound(records: Records, namespace: str, topic: str) -> Trace | None:
     """Return the latest trace that the summaries allow for a topic; None if they rule one out."""
     covering = summaries(records, namespace, topic)
     if not covering:
@@ -117,7 +110,7 @@ def upper_bound(records: model.TopicRecords, namespace: str, topic: str) -> Trac
     )
 
 
-def covers(records: model.TopicRecords, namespace: str, topic: str) -> bool:
+def covers(records: Records, namespace: str, topic: str) -> bool:
     """Return whether a trace or a summary accounts for earlier topics of this name."""
     return bool(read(records, namespace, topic) or summaries(records, namespace, topic))
 
@@ -139,7 +132,7 @@ def leave(txn: DomainTxn, namespace: str, topic: str, record: model.TopicRecord)
         removed_revision=removal.revision,
         recorded_revision=txn.revision,
     )
-    txn.put(key(namespace, topic), model.encode(trace))
+    txn.put(model.key_of(KIND, namespace, topic), model.encode(trace))
     start, end = systemkey.children(namespace, model.DOMAIN, KIND)
     if txn.count(start, end, limit=TRACES_MAX) >= TRACES_MAX:
         _summarize_oldest(txn, namespace)
@@ -150,7 +143,7 @@ def _summarize_oldest(txn: DomainTxn, namespace: str) -> None:
     by_age = sorted(matching(txn, namespace, ">").items(), key=lambda item: item[1].revision)
     entries = list(summaries(txn, namespace, ">").items())
     for topic, trace in by_age[:-TRACES_KEPT]:
-        txn.delete(key(namespace, topic))
+        txn.delete(model.key_of(KIND, namespace, topic))
         entries.append((topic, replace(trace, recorded_revision=txn.revision)))
     for literal_tokens in range(LITERAL_TOKENS_MAX, -1, -1):
         by_shape: dict[str, list[Trace]] = {}

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.config import ConfigError
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
+from coordinator.engines.etcd.settings import problems
 
 if TYPE_CHECKING:
     from coordinator.config import Config
@@ -18,17 +18,6 @@ def open_log(config: Config) -> EtcdLog:
     Raises:
         ConfigError: The settings are wrong.
     """
-    settings = EtcdSettings(
-        endpoints=config.etcd_endpoints,
-        prefix=config.etcd_prefix,
-        ca_file=config.etcd_cacert,
-        cert_file=config.etcd_cert,
-        key_file=config.etcd_key,
-        user=config.etcd_user,
-        password=config.etcd_password,
-        takes_faulty=config.etcd_allow_faulty,
-        password_file=config.etcd_password_file,
-    )
-    if problems := settings.problems():
-        raise ConfigError(problems)
-    return EtcdLog(settings)
+    if errors := list(problems(config)):
+        raise ConfigError(errors)
+    return EtcdLog(config)

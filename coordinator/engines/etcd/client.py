@@ -23,6 +23,7 @@ from coordinator.engines.etcd.grpc_client import (
     dial,
 )
 from coordinator.engines.etcd.releases import check_release
+from coordinator.engines.etcd.settings import tls_context
 from coordinator.engines.shared.core.ports import LogError, LogFull, LogRefused, LogUnreachable
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.codes import Code
@@ -43,8 +44,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
     from typing import Any
 
-    from coordinator.config import Address
-    from coordinator.engines.etcd.settings import EtcdSettings
+    from coordinator.config import Address, Config
     from coordinator.net.grpc.classes import Message
 
 logger: Final = logging.getLogger("coordinator.etcdlog")
@@ -111,7 +111,7 @@ class EtcdClient:
     to the next member.
 
     Args:
-        settings: The endpoints and credentials.
+        config: The endpoints and credentials.
         timeout_s: The timeout of a call.
 
     Attributes:
@@ -119,11 +119,11 @@ class EtcdClient:
             on, missing rights are a temporary failure rather than a wrong configuration.
     """
 
-    def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
-        self._settings = settings
+    def __init__(self, config: Config, timeout_s: float = PATIENCE_S) -> None:
+        self._config = config
         self._timeout_s = timeout_s
         self._timeout_factor = 1.0
-        self._addresses = deque(map(parse_url, settings.endpoints))
+        self._addresses = deque(map(parse_url, config.etcd_endpoints))
         # Spread the replicas of a cluster over the members of etcd.
         self._addresses.rotate(random.randrange(len(self._addresses)))
         self._connection: GrpcConnection | None = None
@@ -132,7 +132,7 @@ class EtcdClient:
         self._context: ssl.SSLContext | None = None
         self._is_closed = self._has_connected = False
         self._warnings: set[str] = set()
-        self._password = settings.password
+        self._password = config.etcd_password
         self._next_login_at = float("-inf")
         self.was_authorized = False
 
@@ -155,7 +155,7 @@ class EtcdClient:
         try:
             return await self._call_with_timeout(connection, path, message, timeout_s)
         except CallFailed as failure:
-            if failure.message not in _LOGIN_NEEDED or not self._settings.user:
+            if failure.message not in _LOGIN_NEEDED or not self._config.etcd_user:
                 raise self._handle_failure(connection, failure) from failure
         try:
             async with self._renewing:
@@ -286,7 +286,7 @@ class EtcdClient:
             address, self._tls() if address.scheme == "https" else None, targets
         )
         try:
-            if self._settings.user:
+            if self._config.etcd_user:
                 await self._log_in(connection)
             await self._check_member(connection)
         except CallFailed as failure:
@@ -311,7 +311,7 @@ class EtcdClient:
     def _tls(self) -> ssl.SSLContext:
         """Reload the certificates, which may have been renewed."""
         try:
-            self._context = self._settings.context()
+            self._context = tls_context(self._config)
         except OSError as error:
             if self._context is None:
                 raise LogRefused(str(error)) from error
@@ -324,7 +324,7 @@ class EtcdClient:
         self._reload_password()
         if now() < self._next_login_at:
             raise CallFailed(Code.INVALID_ARGUMENT, AUTH_FAILED)
-        request = METHODS[LOGIN].request(name=self._settings.user, password=self._password)
+        request = METHODS[LOGIN].request(name=self._config.etcd_user, password=self._password)
         try:
             answer = await self._call_with_timeout(connection, LOGIN, request, self._timeout_s)
             connection.token = answer.token
@@ -337,7 +337,7 @@ class EtcdClient:
 
     def _reload_password(self) -> None:
         """Read the password file again, if there is one; a new password may be tried at once."""
-        if not (path := self._settings.password_file):
+        if not (path := self._config.etcd_password_file):
             return
         try:
             password = read_secret(path)
@@ -364,7 +364,7 @@ class EtcdClient:
                 raise
             release = ""
         verdict = check_release(release, has_users=bool(connection.token))
-        if verdict.refusals and not self._settings.takes_faulty:
+        if verdict.refusals and not self._config.etcd_allow_faulty:
             raise LogRefused("; ".join(verdict.refusals))
         for text in (*verdict.refusals, *verdict.warnings):
             self._warn_once(text)

@@ -22,7 +22,7 @@ from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.codes import Code
 from coordinator.net.grpc.frames import ConnectionBroken, H2Error
 from coordinator.net.grpc.hpack_decoder import HpackDecoder
-from coordinator.net.lookups import Target, connect_in_order, resolve
+from coordinator.net.lookups import Target, connect_in_order
 
 if TYPE_CHECKING:
     import ssl
@@ -80,7 +80,7 @@ class OutgoingCall:
         self._answers: deque[tuple[Message, int]] = deque()
         self._unread_bytes = 0
         self._uncredited_bytes = 0  # Received, and not yet given back by a WINDOW_UPDATE.
-        self._waiter: asyncio.Future[None] | None = None
+        self._changed = asyncio.Event()
         self._has_ended = False
         self._failure: CallFailed | None = None
 
@@ -95,11 +95,8 @@ class OutgoingCall:
                 raise CallFailed(self._failure.code, self._failure.message)
             if self._has_ended:
                 return None
-            self._waiter = asyncio.get_running_loop().create_future()
-            try:
-                await self._waiter
-            finally:
-                self._waiter = None
+            self._changed.clear()
+            await self._changed.wait()
         message, size = self._answers.popleft()
         self._unread_bytes -= size
         self._credit()
@@ -130,18 +127,14 @@ class OutgoingCall:
             del body[: 5 + size]
             self._answers.append((message, size))
             self._unread_bytes += size
-            self._wake()
+            self._changed.set()
         self._credit()
 
     def end(self, failure: CallFailed | None) -> None:
         """Mark the call as ended, and wake its reader."""
         self._has_ended = True
         self._failure = failure
-        self._wake()
-
-    def _wake(self) -> None:
-        if self._waiter is not None and not self._waiter.done():
-            self._waiter.set_result(None)
+        self._changed.set()
 
     def _credit(self) -> None:
         """Replenish the stream's window, unless too much is unread."""
@@ -443,14 +436,14 @@ def _failure_of(headers: dict[bytes, bytes]) -> CallFailed | None:
 
 
 async def dial(
-    address: Address, context: ssl.SSLContext | None, targets: Sequence[Target] = ()
+    address: Address, context: ssl.SSLContext | None, targets: Sequence[Target]
 ) -> GrpcConnection:
     """Connect to a server.
 
     Args:
         address: Its host and port.
         context: For TLS; None for plain text.
-        targets: The addresses of its host, if the caller has resolved it.
+        targets: The addresses of its host.
 
     Raises:
         OSError: It can't be reached, or TLS fails.
@@ -458,7 +451,6 @@ async def dial(
     host = f"[{address.host}]" if ":" in address.host else address.host
     protocol = partial(GrpcConnection, f"{host}:{address.port}")
     connect = partial(asyncio.get_running_loop().create_connection, protocol)
-    targets = targets or await resolve(address.host, address.port)
     _, connection = await connect_in_order(connect, targets, context, address.host)
     assert isinstance(connection, GrpcConnection)
     return connection

@@ -32,7 +32,7 @@ from coordinator_sdk.protocol.kv import prefix_end
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from coordinator.engines.etcd.settings import EtcdSettings
+    from coordinator.config import Config
     from coordinator.net.grpc.classes import Message
 
 logger: Final = logging.getLogger("coordinator.etcdlog")
@@ -94,13 +94,18 @@ class EtcdLog:
     numbers the batches without gaps, and a reader that has both can tell when one is missing.
 
     Args:
-        settings: The endpoints, credentials and key prefix.
+        config: The endpoints, credentials and key prefix.
         timeout_s: The timeout of a call.
     """
 
-    def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
-        self._client = EtcdClient(settings, timeout_s)
-        self._keys = LogKeys(settings.prefix)
+    timeline = FIRST_TIMELINE
+    """It never changes, because a failover of etcd loses no commit."""
+    is_synchronous = True
+    """A commit waits for a majority."""
+
+    def __init__(self, config: Config, timeout_s: float = PATIENCE_S) -> None:
+        self._client = EtcdClient(config, timeout_s)
+        self._keys = LogKeys(config.etcd_prefix)
         self._last: tuple[int, bytes] = 0, b""
         """Position and key of the last batch known to be in the log."""
         self._created_revision = 0
@@ -178,11 +183,6 @@ class EtcdLog:
         if last and not has_last and position < reached + WINDOW:
             raise LogRewound(f"the log in etcd no longer has the batch at position {reached}")
         return Appended(position, is_new=False)
-
-    @property
-    def timeline(self) -> int:
-        """The first timeline, because a failover of etcd loses no commit."""
-        return FIRST_TIMELINE
 
     async def has_failed_over(self, timeline: int) -> bool:
         """Return False, because etcd has no timelines."""

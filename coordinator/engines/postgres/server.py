@@ -16,7 +16,7 @@ from coordinator.engines.postgres.passfile import password_from_file
 from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
 from coordinator.net.lookups import connect_in_order, resolve
 
-ReadPassword = Callable[[], str]
+Password = str | Callable[[], str]
 Host = tuple[str, int | None]
 DURABLY: Final = """
 set_config('synchronous_commit',
@@ -75,8 +75,8 @@ class PostgresServer:
 
     Args:
         url: The connection URL; see `coordinator.config.postgres_rules`.
-        read_password: Returns the password for each connection; by default the driver checks the
-            URL, the environment and ``.pgpass``.
+        password: The password, or a function that returns it for each connection; by default the
+            driver checks the URL, the environment and ``.pgpass``.
 
     Attributes:
         hosts: All servers, beginning with the one that was last used.
@@ -87,14 +87,14 @@ class PostgresServer:
         loses_statements: Whether a lost prepared statement has revealed the pooler.
     """
 
-    def __init__(self, url: str, read_password: ReadPassword | None = None) -> None:
+    def __init__(self, url: str, password: Password = "") -> None:
         try:
             address = parse_postgres_url(url, os.environ)
         except ValueError as error:
             raise LogRefused(f"invalid PostgreSQL URL: {error}") from None
         self._address = address
         self.hosts: list[Host] = list(address.hosts)
-        self._read_password = read_password
+        self._password = password
         self.connect_seconds = address.connect_seconds
         self.is_pooled = True
         self.loses_statements = False
@@ -147,6 +147,6 @@ class PostgresServer:
         """Return the driver's arguments that come from files, which may change. Blocks."""
         parameters = self._address.parameters
         return {
-            "password": self._read_password or password_from_file(parameters, host, port),
+            "password": self._password or password_from_file(parameters, host, port),
             "ssl": system_context(parameters) if self._address.trusts_system else None,
         }

@@ -36,9 +36,9 @@ class RaftEngine:
         on_events: OnEvents,
     ) -> Booted:
         """Open or create the data directory, and build the replica from it."""
-        # The network comes first, because a joining member asks its peers for its identity.
+        # The network comes first, so that wrong TLS files leave the data directory untouched.
         self._network = environment.open_network(config)
-        self._booted = await boot(config, domains, environment, on_events, self._network.inquire)
+        self._booted = await boot(config, domains, environment, on_events)
         return self._booted
 
     def cluster_view(self, host: ClusterHost) -> RaftClusterView:

@@ -125,10 +125,12 @@ class LogDriver:
                     request.name, request.seen, request.data, request.timeline
                 )
                 self.end = max(self.end, appended.position)
+                self._order.note_durability(appended.timeline, self._log.is_synchronous)
                 self._order.answer(request, appended)
             else:
                 end = await self._log.end()
                 self.end = max(self.end, end)
+                self._order.note_durability(self._log.timeline, self._log.is_synchronous)
                 self._order.note_timeline(self._log.timeline)
                 self._order.answer(request, end)
         except (LogRefused, LogRewound):

@@ -44,8 +44,10 @@ class LogWatch(ServingState):
         return Cause.NO_LEADER
 
     def _silence_error(self) -> NoLeader:
+        is_shut_out = self._order.liveness.shut_out_ms > self._order.silent_ms
+        failure = "has accepted no write from" if is_shut_out else "has not responded to"
         return NoLeader(
-            f"{self._system}, which stores the log, has not responded to this replica for "
+            f"{self._system}, which stores the log, {failure} this replica for "
             f"{self._silent_ms / 1000:.0f} s",
             leaderless_ms=self._silent_ms,
             silent=[],
@@ -59,7 +61,9 @@ class LogWatch(ServingState):
             _log.info("replica %016x is on duty in term %d", duty_replica, self._order.place.term)
         if self._began_ms < 0:
             self._began_ms = now_ms
-        silent_ms = min(self._order.silent_ms, now_ms - self._began_ms)
+        # A replica that reads but cannot write, as at a limit of connections, serves no better.
+        silent_ms = max(self._order.silent_ms, self._order.liveness.shut_out_ms)
+        silent_ms = min(silent_ms, now_ms - self._began_ms)
         clock_ns = self._boottime_ns()
         is_silent = silent_ms > SILENT_MS
         if not is_silent:

@@ -14,6 +14,7 @@ from coordinator.engines.shared.core.batch import LogPlace, facts_of
 from coordinator.engines.shared.retry import LogRetry
 from coordinator.node.cluster_view import LogUnusable
 from coordinator.node.snapshots.restore import Restored, prepare_new_cluster, write_first_state
+from coordinator.state.machine import recovery_wait
 from coordinator.storage.backup import restore_backup
 from coordinator.storage.state import StateStore
 from coordinator.storage.stream import read_snapshot
@@ -70,7 +71,8 @@ async def restore_log(
         finally:
             await store.close()
             await log.close()
-    return Restored(status, cluster_id, machine.keyspace.revision, sessions_ended)
+    wait_ms = recovery_wait.duration_ms(machine)
+    return Restored(status, cluster_id, machine.keyspace.revision, sessions_ended, wait_ms)
 
 
 def _require_empty(end: int, snapshot: SnapshotManifest | None = None) -> None:

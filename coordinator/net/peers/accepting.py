@@ -9,12 +9,12 @@ from coordinator.net.peers.connection import Ending, PeerConnection, PeerConnect
 from coordinator.net.peers.frames import Kind, ProtocolViolation
 from coordinator.net.peers.hello import answer, decode_hello, encode_hello, refusal_of_caller
 from coordinator.net.peers.interfaces import PeerHandler, PeerHello, Purpose
+from coordinator.net.peers.log_throttle import LogThrottle
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from coordinator.net.peers.limits import TransportLimits
-    from coordinator.net.peers.log_throttle import LogThrottle
 
     Take = Callable[[PeerConnection, PeerHello], None]
 
@@ -26,7 +26,6 @@ class Acceptor:
         handler: Provides our hello, and decides which peers are admitted.
         limits: The transport's limits.
         connections: The registry of all connections.
-        warnings: Logs warnings about unwanted connections.
         takers: For each purpose, the function that takes over an admitted connection.
     """
 
@@ -35,13 +34,12 @@ class Acceptor:
         handler: PeerHandler,
         limits: TransportLimits,
         connections: PeerConnections,
-        warnings: LogThrottle,
         takers: Mapping[int, Take],
     ) -> None:
         self._handler = handler
         self._limits = limits
         self._connections = connections
-        self._warnings = warnings
+        self._warnings = LogThrottle(limits.log_interval_s)
         self._takers = takers
         self._handshaking: dict[PeerConnection, None] = {}
         self.is_closed = False
@@ -74,7 +72,8 @@ class Acceptor:
         connection.send(Kind.HELLO, encode_hello(answer(own, hello, refusal)))
         connection.on_end = lambda: self._handshaking.pop(connection, None)
         if refusal:
-            self.warn(f"refused member {hello.member:x} at {connection.other}: {refusal}")
+            if own.cluster:  # Until it has joined, a member refuses everybody.
+                self.warn(f"refused member {hello.member:x} at {connection.other}: {refusal}")
             connection.drain(self._limits.handshake_s)
         elif hello.purpose == Purpose.INQUIRY:
             connection.send(Kind.DESCRIPTION, self._handler.describe())

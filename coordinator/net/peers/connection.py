@@ -12,8 +12,8 @@ import socket
 from enum import Enum
 from typing import TYPE_CHECKING, Any, cast
 
+from coordinator.net.delivery import round_trip_s
 from coordinator.net.peers.frames import PREAMBLE, FrameReader, Kind, ProtocolViolation, encode
-from coordinator.net.peers.traffic import round_trip_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -138,7 +138,7 @@ class PeerConnection(asyncio.Protocol):
     @property
     def round_trip_s(self) -> float | None:
         """The TCP round trip time in seconds; None if unknown."""
-        return round_trip_s(self._transport.get_extra_info("socket")) if self.is_open else None
+        return round_trip_s(self._transport) if self.is_open else None
 
     @property
     def has_partial_frame(self) -> bool:

@@ -97,8 +97,8 @@ class PeerHandler(Protocol):
         answers our own hello. Not called for inquiries: a joining member knows neither its
         cluster's id nor its own.
 
-        While our own hello has no cluster, it is called for every caller that has one, whatever
-        the format, purpose and target of its hello.
+        It is called for a caller of another cluster whatever the format and target of its hello.
+        While our own hello has no cluster, that includes inquiries.
         """
 
     def received(self, member: int, frame: bytes) -> None:
@@ -158,12 +158,16 @@ class Links(Protocol):
 class PeerNetwork(Links, Protocol):
     """The links to all other members."""
 
-    async def start(self, handler: PeerHandler, *, listens: bool = True) -> None:
-        """Listen, and start to dial the peers. May be called again if it fails.
+    @property
+    def redial_s(self) -> float:
+        """How long this member must listen until every running member that seeks it has called."""
+
+    async def start(self, handler: PeerHandler, *, is_optional: bool = False) -> None:
+        """Listen, and start to dial the peers.
 
         Args:
             handler: Receives frames and notifications.
-            listens: Whether to accept connections.
+            is_optional: Whether an address in use is tolerated, and tried again for the first peer.
 
         Raises:
             CannotListenForPeers: An address can't be listened on.

@@ -53,9 +53,7 @@ def bind_address(address: Address, configured: Sequence[Address] = ()) -> list[s
         address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
     # A name such as localhost may resolve to both families; IPv4 is enough.
-    family, _, _, _, socket_address = sorted(addresses, key=lambda info: info[0] != socket.AF_INET)[
-        0
-    ]
+    family, _, _, _, socket_address = min(addresses, key=lambda info: info[0] != socket.AF_INET)
     is_everything = family == socket.AF_INET6 and socket_address[0] == "::"
     try:
         bound = [_bound(family, socket_address)]

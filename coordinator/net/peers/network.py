@@ -9,23 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import random
 from typing import TYPE_CHECKING, Any
-
-import msgspec
 
 from coordinator.config import Address
 from coordinator.net.peers.accepting import Acceptor
 from coordinator.net.peers.connection import PeerConnection, PeerConnections
 from coordinator.net.peers.dialling import Dialler
-from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
+from coordinator.net.peers.errors import CannotListenForPeers, PeerRefused, PeerUnreachable
 from coordinator.net.peers.frames import Kind
 from coordinator.net.peers.hello import anonymous, problem_of_answer
 from coordinator.net.peers.incoming import IncomingLinks
 from coordinator.net.peers.interfaces import PeerHandler, Purpose
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.listening import BACKLOG, bind, cannot_listen
-from coordinator.net.peers.log_throttle import LogThrottle
 from coordinator.net.peers.outgoing import MemberDialler, OutgoingLink
 from coordinator.net.peers.snapshot_in import IncomingSnapshots
 from coordinator.net.peers.snapshot_out import OutgoingSnapshot
@@ -39,6 +37,7 @@ if TYPE_CHECKING:
     from coordinator.net.tls.credentials import TlsCredentials
 
 _MESSAGE = int(Kind.MESSAGE)
+_log = logging.getLogger("coordinator.transport")
 
 
 class StreamNetwork:
@@ -64,7 +63,6 @@ class StreamNetwork:
         self._random = random.SystemRandom()
         self._connections = PeerConnections()
         self._dialler = Dialler(self._limits, self._connections, credentials)
-        self._warnings = LogThrottle(self._limits.log_interval_s)
         self._sockets: list[tuple[Address, socket.socket]] | None = None
         self._servers: list[asyncio.Server | TlsListener] = []
         self._handler: PeerHandler | None = None
@@ -78,6 +76,8 @@ class StreamNetwork:
         self._streams: dict[asyncio.Task[None], int] = {}
         self._stopping: dict[asyncio.Task[None], None] = {}
         self._ping_timer: asyncio.TimerHandle | None = None
+        self._has_had_peers = asyncio.Event()
+        self._opening: asyncio.Task[None] | None = None
         self._is_closed = False
 
     # ---------------------------------------------------------------- listening
@@ -97,21 +97,20 @@ class StreamNetwork:
             for address, listener in self._sockets
         ]
 
-    async def start(self, handler: PeerHandler, *, listens: bool = True) -> None:
+    @property
+    def redial_s(self) -> float:
+        """The longest time between two calls of a peer; see `PeerNetwork.redial_s`."""
+        limits = self._limits
+        if not any(address.port for address in self._listen):
+            return 0.0  # Nobody can know a port that is picked now.
+        if all(address.is_loopback for address in self._listen):
+            return 1.25 * limits.backoff_s_max
+        # An attempt at a dead machine, or at a pod's former address, must time out first.
+        return limits.handshake_s + 2 * limits.backoff_s_max
+
+    async def start(self, handler: PeerHandler, *, is_optional: bool = False) -> None:
         """Listen, and start to dial the peers; see `PeerNetwork.start`."""
         assert self._handler is None, "started twice"
-        if not listens:
-            for _, listener in self._sockets or ():
-                listener.close()
-            self._sockets = []
-        self.bind()
-        assert self._sockets is not None
-        for address, listener in self._sockets:
-            try:
-                # Listen here, because uvloop would not report a failure.
-                listener.listen(BACKLOG)
-            except OSError as error:  # Another process has bound the address after we did.
-                raise cannot_listen(address, error) from error
         self._handler = handler
         self._incoming = IncomingLinks(
             handler, self._dialler, self._dialler_of, self._notify, self._traffic
@@ -121,9 +120,28 @@ class StreamNetwork:
             handler,
             self._limits,
             self._connections,
-            self._warnings,
             {Purpose.LINK: self._take_link, Purpose.SNAPSHOT: self._snapshots.take},
         )
+        try:
+            await self._open_ports()
+        except CannotListenForPeers:
+            if not is_optional:
+                raise
+            self._opening = asyncio.create_task(self._open_ports_for_first_peer())
+        self._ping()
+        peers, self._peers = self._peers, {}
+        self.set_peers(peers)
+
+    async def _open_ports(self) -> None:
+        self.bind()
+        assert self._sockets is not None
+        assert self._acceptor
+        for address, listener in self._sockets:
+            try:
+                # Listen here, because uvloop would not report a failure.
+                listener.listen(BACKLOG)
+            except OSError as error:  # Another process has bound the address after we did.
+                raise cannot_listen(address, error) from error
         loop = asyncio.get_running_loop()
         for address, listener in self._sockets:
             if address.scheme == "https":
@@ -133,9 +151,13 @@ class StreamNetwork:
                     self._acceptor.protocol, sock=listener, backlog=BACKLOG
                 )
                 self._servers.append(server)
-        self._ping()
-        peers, self._peers = self._peers, {}
-        self.set_peers(peers)
+
+    async def _open_ports_for_first_peer(self) -> None:
+        await self._has_had_peers.wait()
+        try:
+            await self._open_ports()
+        except CannotListenForPeers as error:
+            _log.error("no other member can connect until this one is restarted: %s", error)
 
     def _tls_listener(self, bound_socket: socket.socket) -> TlsListener:
         assert self.credentials, "an https address needs credentials"
@@ -173,6 +195,8 @@ class StreamNetwork:
         wanted = {member: tuple(urls) for member, urls in peers.items()}
         gone = [member for member in self._peers if member not in wanted]
         self._peers = wanted
+        if wanted:
+            self._has_had_peers.set()
         if self._handler is None or self._is_closed:
             return
         for member in gone:
@@ -296,9 +320,6 @@ class StreamNetwork:
         if self._is_closed:
             raise PeerUnreachable("this member is stopping")
         hello = anonymous(Purpose.INQUIRY)
-        if self._handler:
-            own = self._handler.hello()
-            hello = msgspec.structs.replace(own, purpose=Purpose.INQUIRY, target=0, refusal="")
         description: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
         def take(kind: int, body: bytes) -> None:
@@ -331,6 +352,8 @@ class StreamNetwork:
         if self._is_closed:
             return
         self._is_closed = True
+        if self._opening:
+            self._opening.cancel()
         if self._ping_timer:
             self._ping_timer.cancel()
         if self._acceptor:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from coordinator.net.peers.connection import PeerConnection
     from coordinator.net.peers.dialling import Dialler
     from coordinator.net.peers.limits import TransportLimits
+
+_DEFAULT_URLS: Final = frozenset(("http://127.0.0.1:2380", "http://localhost:2380"))
 
 
 class MemberDialler:
@@ -202,6 +204,9 @@ class OutgoingLink:
                 warn_at_s = loop.time() + patience_s
                 if loop.time() - since_s > self.dialler.limits.backoff_s_max:
                     self._backoff.reset()
+            # A single server on the default port serves at once, so it must hear of us before that.
+            if self.dialler.is_stopped and not _DEFAULT_URLS.isdisjoint(self.dialler.urls):
+                self._backoff.reset()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._backoff.next_s()):
                     await self._nudged.wait()

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import socket
-import struct
-import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -12,10 +9,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.metrics import Metrics, Sample
-
-_TCP_INFO: Final = getattr(socket, "TCP_INFO", 11) if sys.platform == "linux" else None
-_RTT: Final = struct.Struct("=68xI")
-"""Position of the smoothed round trip time, in microseconds, in Linux's ``tcp_info``."""
 
 
 @dataclass(slots=True)
@@ -55,18 +48,6 @@ class LinkState:
     is_up: bool
     traffic: Traffic
     round_trip_s: float | None
-
-
-def round_trip_s(connected: socket.socket | None) -> float | None:
-    """Return the smoothed round trip time of a TCP connection in seconds; None if unknown."""
-    if connected is None or _TCP_INFO is None:
-        return None
-    try:
-        info = connected.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _RTT.size)
-        (microseconds,) = _RTT.unpack(info)
-    except (OSError, struct.error):
-        return None
-    return float(microseconds) / 1e6 or None
 
 
 def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -> None:

@@ -66,9 +66,8 @@ def _verified_chain(connection: Any) -> list[bytes]:
 @lru_cache(maxsize=64)
 def _revocable(chain: tuple[bytes, ...]) -> tuple[CertificateId, ...]:
     """Return those authorities that a list can revoke; the last in the chain is the trusted one."""
-    with warnings.catch_warnings():
-        # Oddities such as a serial number of zero are harmless.
-        warnings.simplefilter("ignore")
+    # Oddities such as a serial number of zero are harmless.
+    with warnings.catch_warnings(action="ignore"):
         authorities = [x509.load_der_x509_certificate(each) for each in chain]
         if authorities and is_root(authorities[-1]):
             authorities.pop()

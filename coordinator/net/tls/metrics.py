@@ -19,28 +19,24 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
         ports: Returns the credentials of those ports.
     """
 
-    def expiries() -> list[Sample]:
+    def by_file(times_s: Callable[[TlsCredentials], dict[str, float]]) -> list[Sample]:
         return [
             ((*_labels(port), ("file", kind)), at_s)
             for port in ports()
-            for kind, at_s in port.expiries_s().items()
+            for kind, at_s in times_s(port).items()
         ]
 
     metrics.section = "Certificates"
     metrics.gauge(
         "coordinator_tls_expiry_timestamp_seconds",
         "Expiry time of a certificate, the longest-lived CA or a revocation list.",
-        expiries,
+        lambda: by_file(lambda port: port.expiries_s()),
         ("port", "file"),
     )
     metrics.gauge(
         "coordinator_tls_renewal_overdue_timestamp_seconds",
         "When a certificate or CA has 30 days left, or a quarter of its lifetime if that is less.",
-        lambda: [
-            ((*_labels(port), ("file", kind)), at_s)
-            for port in ports()
-            for kind, at_s in port.overdue_from_s().items()
-        ],
+        lambda: by_file(lambda port: port.overdue_from_s()),
         ("port", "file"),
     )
     metrics.gauge(

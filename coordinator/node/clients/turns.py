@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -35,9 +34,9 @@ class Turns:
 
     async def next(self) -> None:
         """Wait until it is this read's turn."""
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.soon(partial(_wake, turn))
-        await turn
+        turn = asyncio.Event()
+        self.soon(turn.set)
+        await turn.wait()
 
     def soon(self, work: Callable[[], object]) -> None:
         """Queue a bounded piece of work for its turn."""
@@ -52,8 +51,3 @@ class Turns:
         if self._waiting:
             asyncio.get_running_loop().call_soon(self._run_next)
         work()
-
-
-def _wake(turn: asyncio.Future[None]) -> None:
-    if not turn.done():  # The future is cancelled if the client has gone.
-        turn.set_result(None)

@@ -6,6 +6,9 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING
 
+from coordinator.storage.errors import VersionDamaged
+from coordinator_sdk.errors import Internal
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -31,6 +34,7 @@ class WatchCatchup:
         keyspace: Returns the published state, which a snapshot may replace.
         soon: Calls a function when other long work has had its turn.
         on_failure: Called with an error after which the member must stop.
+        on_damage: Called with the error of a damaged version, which ends only some watches.
     """
 
     def __init__(
@@ -41,12 +45,14 @@ class WatchCatchup:
         keyspace: Callable[[], Keyspace],
         soon: Callable[[Callable[[], object]], object],
         on_failure: Callable[[BaseException], None],
+        on_damage: Callable[[VersionDamaged], None],
     ) -> None:
         self._hub = hub
         self._persistence = persistence
         self._keyspace = keyspace
         self._soon = soon
         self._on_failure = on_failure
+        self._on_damage = on_damage
         self._task: asyncio.Task[None] | None = None
         self._is_scheduled = self._is_stopped = False
         self._fetches: deque[Fetch] = deque()
@@ -91,14 +97,26 @@ class WatchCatchup:
             fetch = self._fetches.popleft()
             # With prev_kv, each row may also load the value that it replaced.
             rows_max = ROWS_WITH_PREVIOUS_MAX if fetch.prev_kv else ROWS_MAX
-            rows, last = await self._persistence.old_revisions(fetch.first, fetch.last, rows_max)
-            # Below the compact revision, revisions may have lost some of their rows by now.
-            keyspace = self._keyspace()
-            kept = [row for row in rows if row[0] >= keyspace.compact_revision]
+            try:
+                await self._answer(fetch, rows_max)
+            except VersionDamaged as error:
+                self._on_damage(error)
+                # A previous value is older than the fetch, and a damaged revision may be anything.
+                self._hub.end_damaged(fetch, min(max(error.revision, fetch.first), fetch.last))
+
+    async def _answer(self, fetch: Fetch, rows_max: int) -> None:
+        rows, last = await self._persistence.old_revisions(fetch.first, fetch.last, rows_max)
+        # Below the compact revision, revisions may have lost some of their rows by now.
+        keyspace = self._keyspace()
+        kept = [row for row in rows if row[0] >= keyspace.compact_revision]
+        try:
             past = keyspace.events_of_rows(kept, fetch.prev_kv)
             if past.missing:
-                past.fill(await self._persistence.old_values(past.missing))
+                values = await self._persistence.old_values(past.missing)
+                past.fill(values, self._keyspace().compact_revision)
             self._hub.feed(fetch, past.revisions, last)
+        except Internal as error:  # A row cannot be found if its revision is damaged.
+            raise VersionDamaged(key=None, revision=last) from error
 
     def _on_feed_done(self, task: asyncio.Task[None]) -> None:
         self._task = None

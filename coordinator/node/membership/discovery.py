@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import http.client
 import json
 import logging
 from dataclasses import dataclass
@@ -63,8 +62,12 @@ async def discover(config: Config) -> InitialCluster | None:
         return await EtcdDiscovery(
             config.discovery, config.name, urls, config.trusted_ca_file
         ).meet()
-    discovery = discovery_of(config)
-    if discovery is None:
+    if config.discovery:
+        discovery = parse_discovery_url(config.discovery)
+    elif config.discovery_token:
+        endpoints = tuple(url.rstrip("/") for url in config.discovery_endpoints)
+        discovery = DiscoveryToken(endpoints, config.discovery_token)
+    else:
         return None
     return await meet(discovery, config.name, advertised_peer_urls(config), config.trusted_ca_file)
 
@@ -94,20 +97,6 @@ def _check_address(url: str) -> None:
     except ValueError:
         rule = "the URL must have a valid host, and its port must be a number up to 65535"
         raise ConfigError([f"--discovery: {rule}"]) from None
-
-
-def discovery_of(config: Config) -> DiscoveryToken | None:
-    """Return the configured discovery token; None if there is none.
-
-    Raises:
-        ConfigError: The URL is invalid.
-    """
-    if config.discovery:
-        return parse_discovery_url(config.discovery)
-    if config.discovery_token:
-        endpoints = tuple(url.rstrip("/") for url in config.discovery_endpoints)
-        return DiscoveryToken(endpoints, config.discovery_token)
-    return None
 
 
 def parse_discovery_url(url: str) -> DiscoveryToken:
@@ -226,7 +215,7 @@ async def _ask(
         except TimeoutError:
             reasons.append(f"{endpoint} did not respond within {REQUEST_SECONDS:.0f} s")
             continue
-        except (OSError, ValueError, EOFError, InvalidRequest, http.client.HTTPException) as error:
+        except (OSError, ValueError, InvalidRequest) as error:
             reasons.append(f"{endpoint} cannot be queried: {error}")
             continue
         if status == 200:

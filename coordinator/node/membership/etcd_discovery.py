@@ -7,7 +7,6 @@ the cluster's size in ``_config/size``. Each member adds a key, and the first on
 from __future__ import annotations
 
 import asyncio
-import http.client
 import logging
 import re
 from typing import TYPE_CHECKING, Final
@@ -83,13 +82,7 @@ class EtcdDiscovery:
                 size, entries = await self._register()
             except ConfigError:
                 raise
-            except (
-                OSError,
-                ValueError,
-                EOFError,
-                InvalidRequest,
-                http.client.HTTPException,
-            ) as error:
+            except (OSError, ValueError, InvalidRequest) as error:
                 level, pause_s = logging.WARNING, RETRY_SECONDS
                 news = f"{self._endpoint} cannot be queried: {str(error) or 'timeout'}; retrying"
             else:

@@ -1,7 +1,7 @@
 """The initial members of a new cluster, whether from flags or from discovery. Pure.
 
-All members must compute the same ids without talking to each other. As in etcd, a member's id
-derives from its peer URLs and the cluster token, and the cluster's id from the member ids.
+As in etcd, a member's id derives from its peer URLs and the cluster token, so that members that are
+restored from one backup compute the same ids without talking to each other.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class InitialCluster:
 
     Attributes:
         names_to_urls: The peer URLs of each member by name, in the order given.
-        token: Distinguishes clusters that use the same addresses.
+        token: Goes into the member ids.
         has_names: Whether all members know each other by these names. If not, only URLs and
             ids are the same on all of them, and names must not get into replicated state.
     """
@@ -79,23 +79,9 @@ class InitialCluster:
             f"{name}={url}" for name, urls in self.names_to_urls.items() for url in urls
         )
 
-    def other_urls(self, name: str) -> list[str]:
-        """Return the peer URLs of all members but the named one."""
-        return [url for other, urls in self.names_to_urls.items() if other != name for url in urls]
-
     def member_id(self, name: str) -> int:
         """Return the id of the named member."""
         return member_id(self.names_to_urls[name], self.token)
-
-    @property
-    def member_ids(self) -> dict[str, int]:
-        """The id of every member by its name."""
-        return {name: self.member_id(name) for name in self.names_to_urls}
-
-    @property
-    def cluster_id(self) -> int:
-        """The id of the cluster."""
-        return cluster_id(self.member_ids.values())
 
 
 def peer_url(text: str) -> str:
@@ -116,7 +102,7 @@ def member_id(peer_urls: Iterable[str], token: str) -> int:
 
 
 def cluster_id(members: Iterable[int]) -> int:
-    """Derive a cluster's id from the ids of its initial members."""
+    """Derive a restored cluster's id from numbers that all its members know."""
     return _digest(b"".join(member.to_bytes(8, "big") for member in sorted(members)))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 import socket
 from dataclasses import replace
@@ -24,8 +23,6 @@ _log = logging.getLogger("coordinator.discovery")
 SERVICES: Final = ("coordinator-server", "etcd-server")
 """Service names in order of preference; the second is queried only if the first has no records."""
 RETRY_SECONDS: Final = 2.0
-STRICT_ATTEMPTS: Final = 3
-"""Attempts in which every lookup must succeed, or a brief DNS fault could split the cluster."""
 
 
 async def discover_srv(
@@ -46,49 +43,39 @@ async def discover_srv(
     """
     resolver = resolver or Resolver()
     logged = ""
-    for attempt in itertools.count():
+    while True:
         try:
-            accepts_partial = attempt >= STRICT_ATTEMPTS
-            urls = await _member_urls(config, resolver, accepts_partial=accepts_partial)
+            urls = await _member_urls(config, resolver)
             mine = await _own_urls(advertised_peer_urls(config), urls)
             return _cluster(config, urls, mine)
         except InvalidDomainName as error:
             raise ConfigError([f"--discovery-srv {config.discovery_srv}: {error}"]) from None
         except (DnsFailed, socket.gaierror) as error:
             if str(error) != logged:
-                _log.warning("%s; retrying", error)
+                _log.warning("%s; retrying until DNS answers, or use --initial-cluster", error)
             logged = str(error)
             await asyncio.sleep(retry_s)
-    raise AssertionError("unreachable: the retry loop ended without a result")
 
 
-async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: bool) -> list[str]:
+async def _member_urls(config: Config, resolver: Resolver) -> list[str]:
     """Return the peer URLs of all members, sorted.
 
-    Args:
-        config: Has the domain and the service name.
-        resolver: The resolver.
-        accepts_partial: Whether to use the records found although another lookup failed.
+    Raises:
+        DnsFailed: A lookup failed. With only some of the records, two clusters could form.
     """
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""
     queried: list[str] = []
-    failures: list[DnsFailed] = []
     for service in SERVICES:
         names = {
             f"_{kind}{suffix}._tcp.{config.discovery_srv}": scheme
             for kind, scheme in ((f"{service}-ssl", "https"), (service, "http"))
         }
         queried += names
-        urls, failed = await srv_urls(resolver, names)
-        failures += failed
-        if failures and not accepts_partial:
+        urls, failures = await srv_urls(resolver, names)
+        if failures:
             raise failures[0]
         if urls:
-            for failure in failures:
-                _log.warning("%s; continuing with the records of the other names", failure)
             return sorted(dict.fromkeys(urls))
-    if failures:
-        raise failures[0]
     missing = ", ".join(queried)
     raise ConfigError(
         [f"--discovery-srv {config.discovery_srv}: there are no SRV records for {missing}"]

@@ -64,7 +64,7 @@ async def load_machine(
     count = SLICE_ROWS if pause else LOAD_ROWS
     try:
         machine = Machine(domains, await _load_keyspace(store, meta, count, pause, verify))
-    except Internal as error:
+    except (Internal, IndexError) as error:  # A damaged row may name a space that does not exist.
         raise StateDamaged(f"the state database is damaged: {error}; {REMEDY}") from error
     machine.load_meta(meta)
     await _run(machine.usage.count_steps(), pause)
@@ -99,7 +99,7 @@ async def _load_keyspace(
             loader.lease(data)
         if pause:
             await pause()
-    async for rows in store.load_versions(count):
+    async for rows in store.load_versions(count, verify=verify):
         loader.rows(rows)
         if pause:
             await pause()

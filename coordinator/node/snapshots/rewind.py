@@ -8,12 +8,13 @@ import msgspec
 
 from coordinator.state.keyspace.leases import SESSION
 from coordinator.state.keyspace.records import (
+    DIGEST_MASK,
     OVERHEAD_BYTES,
     SPACES,
     SYSTEM,
     KeyspaceMeta,
     LeaseRecord,
-    RowDigest,
+    rows_digest,
 )
 from coordinator.storage.errors import HistoryGone
 from coordinator.storage.state import StateBatch
@@ -42,11 +43,13 @@ async def rewind(store: StateStore, revision: int) -> list[bytes]:
 
     Raises:
         HistoryGone: The state does not have this revision.
+        VersionDamaged: Its history is damaged.
     """
     meta = await store.load_meta()
     counters = msgspec.msgpack.decode(meta["keyspace"], type=KeyspaceMeta)
-    if not max(1, counters.compact_revision) <= revision <= counters.revision:
-        raise HistoryGone(revision, counters.compact_revision, counters.revision)
+    if not counters.oldest_revision <= revision <= counters.revision:
+        raise HistoryGone(revision, counters.oldest_revision, counters.revision)
+    await store.verify_versions()
     live: list[dict[bytes, KeyValue]] = [{} for _ in range(SPACES)]
     changed: dict[bytes, None] = {}
     undone: list[tuple[int, int]] = []
@@ -64,15 +67,13 @@ async def rewind(store: StateStore, revision: int) -> list[bytes]:
                 live[space][key] = record
             else:
                 live[space].pop(key, None)
-    digest = RowDigest()
-    for space, records in enumerate(live):
-        digest.add(space, list(records.values()))
+    digest = sum(rows_digest(space, each.values()) for space, each in enumerate(live)) & DIGEST_MASK
     batch = StateBatch(drop_versions=undone)
     present = await store.load_table("leases")
     for lease in {record.lease for records in live for record in records.values()} - {0, *present}:
         ended = LeaseRecord(lease, ENDED_TTL_MS, SESSION, b"")
         batch.put("leases", lease, msgspec.msgpack.encode(ended))
-    counters = KeyspaceMeta(counters.revision, counters.compact_revision, bytes_used, digest.value)
+    counters = KeyspaceMeta(counters.revision, counters.compact_revision, bytes_used, digest)
     batch.meta["keyspace"] = msgspec.msgpack.encode(counters)
     await store.write(batch)
     return list(changed)

@@ -2,19 +2,26 @@
 
 import asyncio
 import fcntl
+import logging
 import shutil
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import msgspec
+
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.state.domain import Domain
+from coordinator.state.keyspace.records import KeyspaceMeta
+from coordinator.storage import checksums
 from coordinator.storage.backup import BackupStatus, save_backup
-from coordinator.storage.errors import DirectoryInUse, StateDamaged
+from coordinator.storage.errors import DirectoryInUse, StateDamaged, VersionDamaged
 from coordinator.storage.files import os_errors
 from coordinator.storage.identity import decode_identity
-from coordinator.storage.state import StateStore
+from coordinator.storage.state import StateBatch, StateStore
+
+_log = logging.getLogger("coordinator.node.snapshots")
 
 
 async def salvage_backup(data_dir: Path, target: Path, domains: Sequence[Domain]) -> BackupStatus:
@@ -27,8 +34,8 @@ async def salvage_backup(data_dir: Path, target: Path, domains: Sequence[Domain]
     with os_errors(f"salvaging {data_dir}"), TemporaryDirectory(dir=target.parent) as scratch:
         # Opening a database changes its files, and these may be the only ones left.
         copy = await asyncio.to_thread(_copy_database, data_dir, Path(scratch))
-        store = await StateStore.open(copy)
-        try:
+        await _give_up_damaged_history(copy)
+        async with await StateStore.open(copy) as store:
             machine = await load_machine(domains, store)
             if not machine.index:
                 raise StateDamaged(f"the state database in {data_dir} is empty")
@@ -38,8 +45,28 @@ async def salvage_backup(data_dir: Path, target: Path, domains: Sequence[Domain]
                 )
             facts = await asyncio.to_thread(_cluster_facts, data_dir)
             return await save_backup(store, target, facts=facts)
-        finally:
-            await store.close()
+
+
+async def _give_up_damaged_history(path: Path) -> None:
+    """If a version is damaged, compact all history, because this may be the last copy of the state.
+
+    Only the live records stay readable, and loading verifies those by their digest.
+    """
+    store = await StateStore.open(path)
+    try:
+        await store.verify_versions()
+        return
+    except VersionDamaged:
+        await store.verify()  # The write below must not hide damaged metadata.
+        _log.warning("a stored version is damaged, so only the newest state can be salvaged")
+        counters = msgspec.msgpack.decode((await store.load_meta())["keyspace"], type=KeyspaceMeta)
+        counters.compact_revision = counters.revision
+        batch = StateBatch()
+        batch.meta["keyspace"] = msgspec.msgpack.encode(counters)
+        await store.write(batch)
+    finally:
+        await store.close()
+    await asyncio.to_thread(checksums.discard, path)
 
 
 def _cluster_facts(data_dir: Path) -> dict[str, object]:

@@ -26,7 +26,7 @@ from coordinator.net.peers.errors import TransportError
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.source import ReceiverTooSlow, SnapshotSource
 from coordinator.state.machine.machine import Machine
-from coordinator.storage.errors import ArchiveDamaged, StorageError
+from coordinator.storage.errors import ArchiveDamaged, StorageError, VersionDamaged
 from coordinator.storage.snapshot import SnapshotInstaller
 from coordinator.wire.raft import (
     Message,
@@ -74,6 +74,7 @@ class SnapshotSender:
         match_of: Returns a member's match index; None if this member does not lead or there is no
             such member.
         last_index: Returns the last index of this member's log.
+        on_damage: Called when a transfer has failed because this member's history is damaged.
         sending_max: How many to stream at a time.
     """
 
@@ -84,12 +85,14 @@ class SnapshotSender:
         *,
         match_of: Callable[[int], int | None],
         last_index: Callable[[], int],
+        on_damage: Callable[[], None] = lambda: None,
         sending_max: int = SENDING_MAX,
     ) -> None:
         self._network = network
         self._persistence = persistence
         self._match_of = match_of
         self._last_index = last_index
+        self._on_damage = on_damage
         self._slots = asyncio.Semaphore(sending_max)
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._failures: dict[int, int] = {}
@@ -164,6 +167,8 @@ class SnapshotSender:
             _log.warning("the snapshot to member %016x was not delivered: %s", member, error)
             if isinstance(error, ReceiverTooSlow):
                 self._longer_timeouts[member] = 2 * timeout_seconds
+            elif isinstance(error, VersionDamaged):
+                self._on_damage()
             return False
         if was_in_time:
             self._longer_timeouts.pop(member, None)
@@ -311,15 +316,8 @@ class SnapshotReceiver:
 
 async def load_received(installer: SnapshotInstaller, domains: Sequence[Domain]) -> Machine:
     """Load the state machine from a received snapshot, yielding to the loop between slices."""
-    store = await installer.open()
-    try:
-        return await load_machine(domains, store, _pause)
-    finally:
-        await store.close()
-
-
-async def _pause() -> None:
-    await asyncio.sleep(0)
+    async with await installer.open() as store:
+        return await load_machine(domains, store, lambda: asyncio.sleep(0))
 
 
 class _PendingSnapshot:

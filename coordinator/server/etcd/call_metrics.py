@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.metrics import Histogram
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.metrics import Labels, Sample
     from coordinator.net.grpc.classes import Method
@@ -68,18 +68,3 @@ class CallMetrics:
         """Yield the number of finished calls for each status code."""
         for code, count in sorted(self._ended.items()):
             yield ((*self.labels, ("grpc_code", code.go_name)), count)
-
-
-def started(methods: Iterable[CallMetrics]) -> list[Sample]:
-    """Return the samples of ``grpc_server_started_total``."""
-    return [(method.labels, method.begun) for method in methods]
-
-
-def handled(methods: Iterable[CallMetrics]) -> list[Sample]:
-    """Return the samples of ``grpc_server_handled_total``."""
-    return [sample for method in methods for sample in method.handled()]
-
-
-def times(methods: Iterable[CallMetrics]) -> list[tuple[Labels, Histogram]]:
-    """Return the histograms of call durations, except for methods that were never called."""
-    return [(method.labels, method.times) for method in methods if method.begun]

@@ -18,6 +18,7 @@ from starlette.requests import ClientDisconnect, Request
 
 from coordinator.api.http.bodies import admitted_body, discard_body
 from coordinator.api.http.credentials import CHALLENGE, origin_of
+from coordinator.api.http.waiting import until_hang_up
 from coordinator.api.login.caller import Caller
 from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.errors import StatusError
@@ -164,7 +165,9 @@ class Gateway:
             with contextlib.suppress(ClientDisconnect):
                 await discard_body(call.node, Caller(origin=origin_of(scope)), chunks)
         call.hold_large(len(body))
-        await call.run(_until_disconnect(receive), _write_response(call, send), timeout_s)
+        await call.run(
+            until_hang_up(Request(scope, receive)), _write_response(call, send), timeout_s
+        )
 
 
 def _timeout_s(header: bytes | None) -> float | None:
@@ -196,11 +199,6 @@ def _until_malformed(messages: Iterator[Message]) -> Iterator[Message]:
         yield first
         with contextlib.suppress(StatusError):
             yield from messages
-
-
-async def _until_disconnect(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
 
 
 async def _write_response(call: GatewayCall, send: Send) -> None:

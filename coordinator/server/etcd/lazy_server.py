@@ -7,14 +7,14 @@ a member without etcd clients needs none of them.
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
-from coordinator.server.etcd import call_metrics, server_metrics
+from coordinator.server.etcd import server_metrics
 from coordinator.server.etcd.call_metrics import ClientBytes
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
     from starlette.types import Receive, Scope, Send
 
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from coordinator.server.etcd.gateway import Gateway
     from coordinator.server.serving import MakeHttp2, Serving
 
-Metric = TypeVar("Metric")
 _CALL_LABELS = ("grpc_type", "grpc_service", "grpc_method")
 
 
@@ -61,19 +60,19 @@ class LazyEtcdServer:
         metrics.counter(
             "grpc_server_started_total",
             "Calls started by etcd clients, over gRPC or the JSON gateway.",
-            lambda: self._read(call_metrics.started),
+            lambda: [(each.labels, each.begun) for each in self._call_metrics()],
             _CALL_LABELS,
         )
         metrics.counter(
             "grpc_server_handled_total",
             "Completed calls.",
-            lambda: self._read(call_metrics.handled),
+            lambda: [sample for each in self._call_metrics() for sample in each.handled()],
             (*_CALL_LABELS, "grpc_code"),
         )
         metrics.histograms(
             "grpc_server_handling_seconds",
             "Call duration; a stream counts as one call.",
-            lambda: self._read(call_metrics.times),
+            lambda: [(each.labels, each.times) for each in self._call_metrics() if each.begun],
             _CALL_LABELS,
         )
 
@@ -90,9 +89,10 @@ class LazyEtcdServer:
         )
         server_metrics.register(metrics, self._serving)
 
-    def _read(self, read: Callable[[list[CallMetrics]], list[Metric]]) -> list[Metric]:
+    def _call_metrics(self) -> list[CallMetrics]:
+        """Return the metrics of all methods; none while the services are not loaded."""
         served: Mapping[str, Served] = self.__dict__.get("served", {})
-        return read([served[path].metrics for path in sorted(served)])
+        return [served[path].metrics for path in sorted(served)]
 
     def http2(
         self, connections: set[Any], client: tuple[str, int], slot: ConnectionSlot

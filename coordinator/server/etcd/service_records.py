@@ -20,8 +20,7 @@ from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh, read_range
 from coordinator.api.registry import Change, Live
 from coordinator.domains.services.dns_records import Zone
-from coordinator.state.keyspace import SYSTEM
-from coordinator.state.keyspace.records import DERIVED, upper_bound
+from coordinator.state.keyspace.records import DERIVED, SYSTEM, upper_bound
 from coordinator.state.keyspace.selection import finish
 from coordinator_sdk.errors import InvalidRequest, NoLeader
 from coordinator_sdk.protocol.kv import (

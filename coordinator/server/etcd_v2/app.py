@@ -145,7 +145,7 @@ class V2Api:
             wait = Wait(serving, self._history, form, caller, self._headers(member.revision))
             await wait.open(scope)
             return wait
-        serving.dispatcher.count(Range, 1)
+        serving.dispatcher.count(Range)
         revision, shown = await tree.read(member, form.path, recursive=form.recursive)
         return Reply(200, json_line(Result("get", shown)), self._headers(revision))
 

@@ -12,7 +12,6 @@ from coordinator.api.http.credentials import (
     count_connection,
     is_basic,
     origin_of,
-    request_credential,
     tls_of,
 )
 from coordinator.api.login.caller import Caller
@@ -24,12 +23,6 @@ if TYPE_CHECKING:
     from coordinator.server.serving import Serving
 
 LOGINS_MAX: Final = 4096
-
-
-def v2_credential(scope: Scope, serving: Serving) -> str:
-    """Return the credential of a request. Here a password takes precedence over the cookie."""
-    header = authorization_of(scope["headers"])
-    return header if is_basic(header) else request_credential(scope, serving.origin_check)
 
 
 class Callers:
@@ -47,7 +40,7 @@ class Callers:
             CoordinatorError: The credential is wrong, or its user has reached a limit.
         """
         serving, origin = self._serving, origin_of(scope)
-        credential = v2_credential(scope, serving)
+        credential = authorization_of(scope["headers"])
         if serving.node.machine.auth.enabled and is_basic(credential):
             caller = await self._log_in(credential[6:].strip(), origin)
         else:

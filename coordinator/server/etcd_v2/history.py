@@ -12,16 +12,15 @@ from bisect import bisect_left
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from coordinator.state.keyspace import USER
-from coordinator.state.keyspace.records import event_of
+from coordinator.state.keyspace.records import USER, event_of
 from coordinator_sdk.errors import Compacted
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from coordinator.node.node import Node
-    from coordinator.state.keyspace import Keyspace
     from coordinator.state.keyspace.history import RevisionLog
+    from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator.state.keyspace.records import Row
     from coordinator.state.keyspace.space import Space
     from coordinator_sdk.protocol.kv import Event

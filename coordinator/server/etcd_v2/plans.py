@@ -24,7 +24,7 @@ from coordinator.server.etcd_v2.nodes import (
 )
 from coordinator.server.etcd_v2.responses import Problem, V2Error
 from coordinator.server.etcd_v2.tree import descend, walk
-from coordinator.state.keyspace import USER
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.protocol.kv import (
     Compare,
     CompareResult,
@@ -38,7 +38,7 @@ from coordinator_sdk.protocol.kv import (
 
 if TYPE_CHECKING:
     from coordinator.server.etcd_v2.forms import Form
-    from coordinator.state.keyspace import Keyspace
+    from coordinator.state.keyspace.keyspace import Keyspace
 
 UPDATED_MAX: Final = 1000
 """The most nodes in a directory whose TTL is updated."""

@@ -8,6 +8,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 
 from coordinator.api.http.errors import error_headers
 from coordinator_sdk.errors import CoordinatorError, NoSpace, PermissionDenied, Unauthenticated
@@ -62,13 +63,8 @@ class Reply:
     def encoded(self, more_headers: Sequence[Header]) -> bytes:
         """Return the response as HTTP/1.1."""
         lines = b"\r\n".join(map(b": ".join, (*more_headers, *self.headers)))
-        parts = _STATUS_LINES[self.status], lines, len(self.body), self.body
-        return b"%b\r\n%b\r\ncontent-length: %d\r\n\r\n%b" % parts
-
-
-_STATUS_LINES: Final = {
-    status.value: f"HTTP/1.1 {status.value} {status.phrase}".encode() for status in HTTPStatus
-}
+        parts = STATUS_LINE[self.status], lines, len(self.body), self.body
+        return b"%b%b\r\ncontent-length: %d\r\n\r\n%b" % parts
 
 
 class V2Error(Exception):

@@ -15,7 +15,8 @@ from coordinator.server.etcd_v2.forms import Form, check_path
 from coordinator.server.etcd_v2.nodes import Result, TreeNode, end_of, key_of, node_of
 from coordinator.server.etcd_v2.plans import DELETED_MAX, Plan, last_in_order
 from coordinator.server.etcd_v2.responses import V2Error
-from coordinator.state.keyspace import PLAIN, USER
+from coordinator.state.keyspace.leases import PLAIN
+from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.entry import LEASE_TTL_MS_MIN
 from coordinator_sdk.errors import (
     CoordinatorError,

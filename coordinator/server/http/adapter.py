@@ -149,7 +149,7 @@ class HttpAdapter(HttpToolsProtocol, ABC):
 
     # ------------------------------------------------------------- reading
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Parse received bytes, within the limits."""
         if self._is_refused or self.transport.is_closing():
             return
@@ -257,6 +257,10 @@ class HttpAdapter(HttpToolsProtocol, ABC):
         self._set_deadline(self._limits.body_s, "body")
         self._check_request()
         super().on_headers_complete()
+        if self.parser.should_upgrade() and not self._should_upgrade():
+            # From 0.59 on, uvicorn would close the connection, because it cannot read such a body.
+            is_persistent = self.parser.get_http_version() != "1.0"
+            self.cycle.keep_alive = is_persistent and self.parser.should_keep_alive()
         if 0 < len(self.pipeline) <= PIPELINED_READ_AHEAD:
             self.flow.resume_reading()  # Only reading notices that a waiting client has hung up.
 

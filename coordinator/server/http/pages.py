@@ -109,7 +109,7 @@ def content_policy(
         allowed[kind] += f" 'sha256-{digest}'"
     socket = f" ws://{host} wss://{host}" if _HOST.fullmatch(host) else ""
     for match in map(_ORIGIN.fullmatch, members):
-        socket += f" ws{match[1]}" if match else ""
+        socket += f" ws{match[1]} http{match[1]}" if match else ""
     if may_style:
         allowed[b"style"] = "'self' 'unsafe-inline'"
     return (

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.http.flow_control import FlowControl
 
-from coordinator.api.http.credentials import origin_of, request_credential
+from coordinator.api.http.credentials import credential_of, origin_of
 from coordinator.api.http.errors import raw_error_response
 from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
 from coordinator.server.etcd_v2.responses import translated
-from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS, HttpAdapter, close_gracefully
+from coordinator.server.http.adapter import HttpAdapter
 from coordinator.server.http.cors import PREFLIGHT, cors_headers, is_preflight
 from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.errors import CoordinatorError, Exhausted, NotFound, RequestTooLarge
@@ -33,10 +33,6 @@ if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.server.serving import Serving
 
-__all__ = ["CLOSE_GRACE_SECONDS", "HTTP2_PREFACE", "HttpProtocol", "close_gracefully"]
-
-HTTP2_PREFACE = PREFACE
-"""The first bytes of an HTTP/2 connection; no HTTP/1.1 request starts with them."""
 UNTRUSTED_PIPELINE_MAX = 64
 """Requests of untrusted callers that may wait behind the one that is served."""
 _SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS")
@@ -155,15 +151,15 @@ class HttpProtocol(HttpAdapter):
 
     # ------------------------------------------------------------- reading
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Hand a connection that begins with the preface over to HTTP/2, and parse any other."""
         if self._is_refused or self.transport.is_closing():
             return
         if self._first_bytes is not None:
             data = self._first_bytes + data
-            if not self.is_for_probes and HTTP2_PREFACE.startswith(data[: len(HTTP2_PREFACE)]):
+            if not self.is_for_probes and PREFACE.startswith(data[: len(PREFACE)]):
                 self._first_bytes = data
-                if len(data) >= len(HTTP2_PREFACE):
+                if len(data) >= len(PREFACE):
                     self._handle_http2(data)
                 return
             self._first_bytes = None
@@ -213,11 +209,10 @@ class HttpProtocol(HttpAdapter):
         serving = self._serving
         if not serving.node.machine.auth.enabled:
             return ""
-        scope = {**self.scope, "method": "GET"}  # The route checks where a cookie came from.
-        origin = origin_of(scope)
+        origin = origin_of(dict(self.scope))
         try:
             token = dict(self.headers).get(b"grpc-metadata-token")
-            credential = token or request_credential(scope, serving.origin_check)
+            credential = token or credential_of(self.headers)
             caller = serving.authenticator.identify(credential, origin, self.app_state["tls"])
         except CoordinatorError:
             caller = Caller(origin=origin)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from fastapi import Response
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 
-from coordinator.api.http.credentials import count_connection, origin_of, request_credential, tls_of
+from coordinator.api.http.credentials import count_connection, credential_of, origin_of, tls_of
 from coordinator.api.http.errors import answer_error
 from coordinator.api.http.headers import age_header
 from coordinator.api.http.list_reads import ListRead, ListResponse
@@ -81,7 +81,7 @@ class Shortcut:
         """Identify the caller by the applied state; None unless it has a valid credential."""
         serving = self._serving
         try:
-            credential = request_credential(scope, serving.origin_check)
+            credential = credential_of(scope["headers"])
             caller = serving.authenticator.identify(credential, origin_of(scope), tls_of(scope))
         except Exception:
             return None  # The route meets the same error, and reports it.

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from pydantic.json_schema import GenerateJsonSchema, models_json_schema
-from starlette.responses import Response
 
 from coordinator import __version__
 from coordinator.api.http.conversion import format_id
@@ -25,7 +24,6 @@ from coordinator_sdk.protocol.requests import answer_of
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
-    from starlette.requests import Request
 
     from coordinator.api.http.params import ParamsReader
     from coordinator.node.clients.turns import Turns
@@ -66,28 +64,15 @@ class _Schemas(GenerateJsonSchema):
         return written
 
 
-class AsyncDescription:
-    """Builds the AsyncAPI document on first request, without blocking other requests."""
-
-    def __init__(self, params: ParamsReader, turns: Turns) -> None:
-        self._params = params
-        self._turns = turns
-        self._task: asyncio.Task[bytes] | None = None
-
-    async def answer(self, _request: Request) -> Response:
-        """Serve the document, which is built once."""
-        if self._task is None:
-            self._task = asyncio.create_task(self._write(), name="async-description")
-        return Response(await asyncio.shield(self._task), media_type=JSON_TYPE)
-
-    async def _write(self) -> bytes:
-        models: list[type[BaseModel]] = [ErrorFacts, answer_model(Header)]
-        for kind in self._params.kinds.values():
-            await self._turns.next()
-            models += [self._params.model(kind), *map(item_model, stream_items(kind))]
-            if answer := answer_of(kind):
-                models.append(answer_model(answer))
-        return await asyncio.to_thread(_describe, self._params, models)
+async def write_asyncapi(params: ParamsReader, turns: Turns) -> bytes:
+    """Build the AsyncAPI document, without blocking other requests."""
+    models: list[type[BaseModel]] = [ErrorFacts, answer_model(Header)]
+    for kind in params.kinds.values():
+        await turns.next()
+        models += [params.model(kind), *map(item_model, stream_items(kind))]
+        if answer := answer_of(kind):
+            models.append(answer_model(answer))
+    return await asyncio.to_thread(_describe, params, models)
 
 
 def _reference(model: type[BaseModel]) -> Schema:

@@ -78,12 +78,10 @@ def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) ->
         (name.lower().encode(), text.encode("utf-8", "surrogateescape"))
         for name, text in headers.raw_items()
     ]
-    # A dashboard served by another member may fail over to this one, with its cookie.
-    is_member_page = bool(origins) and all(map(origin_check.is_member, origins))
-    method = "GET" if is_member_page else "WEBSOCKET"  # GET skips the CSRF check.
-    credential = credential_of(raw, method, origin_check, is_tls=is_tls)
+    credential = credential_of(raw)
     if is_basic(credential):
         # This is a proxy's password, so a certificate is the proxy's too. The page has to log in.
+        connection.has_basic_header = True
         connection.authenticate(serving.authenticator, "", uses_certificate=False)
     else:
         connection.authenticate(serving.authenticator, credential)

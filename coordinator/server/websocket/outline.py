@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Meta, Raw, Struct
 
 from coordinator.api.limits.untrusted import too_large
-from coordinator.server.websocket.pieces import WHOLE_REQUESTS
+from coordinator.server.websocket.pieces import WHOLE_REQUESTS, RawFrame
 
 _Id = Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
 _FIELDS: Final = [(f"request_{number}", Raw, Raw()) for number in range(WHOLE_REQUESTS + 1)]
@@ -24,12 +24,6 @@ _FirstRequests: Any = msgspec.defstruct("_FirstRequests", _FIELDS, array_like=Tr
 class _Frame(Struct, array_like=True):
     floor: int
     requests: _FirstRequests
-    sent_ms: int = 0
-
-
-class _SmallFrame(Struct, array_like=True):
-    floor: int
-    requests: list[Raw]
     sent_ms: int = 0
 
 
@@ -82,7 +76,7 @@ class Outline:
         self._envelope: tuple[int, int] | None = None
         found: Sequence[Raw]
         if not is_named and len(payload) <= WHOLE_REQUESTS:  # A request has at least one byte.
-            small = self._encoding.decode(payload, type=_SmallFrame)
+            small = self._encoding.decode(payload, type=RawFrame)
             self._envelope = small.floor, small.sent_ms
             found = small.requests
         elif not is_named:

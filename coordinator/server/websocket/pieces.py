@@ -16,7 +16,9 @@ WHOLE_REQUESTS: Final = 1024
 PIECE_REQUESTS: Final = 128
 
 
-class _Frame(Struct, array_like=True):
+class RawFrame(Struct, array_like=True):
+    """A positional message whose requests are still encoded."""
+
     floor: int
     requests: list[Raw]
     sent_ms: int = 0
@@ -26,7 +28,7 @@ def split(payload: bytes | bytearray, *, is_binary: bool, is_named: bool) -> lis
     """Return messages that together mean the same; none if it has few requests, or is malformed."""
     encoding: Any = msgspec.msgpack if is_binary else msgspec.json
     try:
-        whole = encoding.decode(payload, type=list[Raw] if is_named else _Frame)
+        whole = encoding.decode(payload, type=list[Raw] if is_named else RawFrame)
     except DECODE_ERRORS:
         return []
     requests = whole if is_named else whole.requests

@@ -130,7 +130,7 @@ def record_holds(txn: DomainTxn, wait: Wait, request: Acquire, holds: Sequence[G
     return encode(keys)
 
 
-def forget_holds(txn: DomainTxn, holds: bytes, wait: Wait) -> None:
+def forget_holds(txn: DomainTxn, holds: bytes, has_ended: Callable[[Wait], bool]) -> None:
     """Delete the records that `record_holds` wrote for a wait that has ended.
 
     A record stays if it names another wait by now. That happens when the client abandoned this wait
@@ -138,15 +138,7 @@ def forget_holds(txn: DomainTxn, holds: bytes, wait: Wait) -> None:
     """
     for key in _decode_keys(holds):
         record = txn.get(key)
-        if record is not None and decode_blocked(record.value).wait == wait:
-            txn.delete(key)
-
-
-def forget_holds_of_namespace(txn: DomainTxn, holds: bytes, namespace: str) -> None:
-    """Delete the records that `record_holds` wrote for a wait whose namespace is being removed."""
-    for key in _decode_keys(holds):
-        record = txn.get(key)
-        if record is not None and decode_blocked(record.value).wait.namespace == namespace:
+        if record is not None and has_ended(decode_blocked(record.value).wait):
             txn.delete(key)
 
 

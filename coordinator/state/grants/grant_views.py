@@ -5,7 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from coordinator.state.grants.deadlocks import blocked, fill_waits
-from coordinator.state.grants.grant_records import decode_sole_holder, decode_waiter
+from coordinator.state.grants.grant_records import (
+    decode_permit_holder,
+    decode_sole_holder,
+    decode_waiter,
+)
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -13,6 +17,7 @@ if TYPE_CHECKING:
 
     from coordinator.state.domain import ListableRecords, Records
     from coordinator.state.grants.grant_records import Holder, Waiter
+    from coordinator.state.grants.permits import PermitQueue
     from coordinator.state.grants.queue import GrantQueue
     from coordinator_sdk.protocol.kv import KeyValue
 
@@ -95,10 +100,45 @@ class GrantView(Generic[InfoT, HolderT]):
         return holder
 
 
-def client_struct(kind: Any, record: KeyValue, details: Holder | Waiter) -> Any:
-    """Build a client struct of type ``kind`` from a record's details, token and session."""
-    from_record = {"token": record.create_revision, "session": record.lease, "waits_for": None}
+class PermitView(GrantView[InfoT, HolderT]):
+    """A `GrantView` of permits; a subclass implements `_summary`."""
+
+    listed = "limit"
+    queue: PermitQueue
+
+    def __init__(self, queue: PermitQueue, holder: type[HolderT], waiter: type[Any]) -> None:
+        self.queue, self._holder, self._waiter = queue, holder, waiter
+
+    def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
+        """Return the ranges of the records that `show` reads."""
+        queue, key = self.queue, self.queue.limit_key(namespace, name)
+        return [(key, key + b"\0"), queue.holders(namespace, name), queue.waiters(namespace, name)]
+
+    def show(self, records: Records, namespace: str, name: str) -> Any:
+        """Return one with its holders and waiters; if it is not in use, its limit is 0."""
+        info = self._summary(records, namespace, name)
+        holders = records.scan(*self.queue.holders(namespace, name), limit=WAITERS_SHOWN_MAX)
+        waiters = records.scan(*self.queue.waiters(namespace, name), limit=WAITERS_SHOWN_MAX)
+        info.holders = [_party(self._holder, each, decode_permit_holder) for each in holders]
+        info.queue = [_party(self._waiter, each, decode_waiter) for each in waiters]
+        return info
+
+    def summary(self, records: Records, namespace: str, held: KeyValue) -> Any:
+        """Return one without its holders and waiters."""
+        return self._summary(records, namespace, str(systemkey.unpack(held.key)[3]))
+
+    def _summary(self, records: Records, namespace: str, name: str) -> Any:
+        raise NotImplementedError
+
+
+def _party(kind: Any, record: KeyValue, decode: Callable[[bytes], Any]) -> Any:
+    """Build the struct of a holder or waiter; rate limits call its permits ``units``."""
+    details = decode(record.value)
+    return client_struct(kind, record, details, units=details.permits)
+
+
+def client_struct(kind: Any, record: KeyValue, details: Holder | Waiter, **others: Any) -> Any:
+    """Build a client struct from a record's details, token and session; ``others`` override."""
+    given = {"token": record.create_revision, "session": record.lease, "waits_for": None, **others}
     names = kind.__struct_fields__
-    return kind(
-        *[from_record[name] if name in from_record else getattr(details, name) for name in names]
-    )
+    return kind(*[given[name] if name in given else getattr(details, name) for name in names])

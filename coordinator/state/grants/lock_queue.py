@@ -118,7 +118,8 @@ class LockQueue(GrantQueue):
         elif is_shared_now:
             held = self._grant_next_if_no_sharers(txn, namespace, name)
         now_ms, reason = txn.meta.clock_ms, request.reason
-        if held is None or (request.shared and is_shared_marker(held)):
+        is_available = held is None or (request.shared and is_shared_marker(held))
+        if is_available and not txn.recovery_reason:
             holder = Holder(
                 owner, ticket, now_ms, reason, client.application, client.host, client.pid, b""
             )
@@ -305,7 +306,8 @@ class LockQueue(GrantQueue):
         fields = waiter_fields(request, client, txn.meta.clock_ms, request.reason)
         waiter = SetWaiter(*fields, int(request.shared))
         order = txn.revision
-        if self._are_available(txn, namespace, names, order, is_shared=request.shared):
+        is_available = self._are_available(txn, namespace, names, order, is_shared=request.shared)
+        if is_available and not txn.recovery_reason:
             token = self._grant_set(txn, namespace, names, waiter, session)
             return TicketState(ticket, GRANTED, token=token)
         for name in names:
@@ -321,6 +323,7 @@ class LockQueue(GrantQueue):
             txn.put(self.waiter_key(namespace, name, order), encode(waiter), session)
             txn.put(self._key("set", namespace, name, order), encode(wait), session)
             txn.put(self.ticket_key(namespace, name, ticket), ticket_record, session)
+            self._put_off(txn, namespace, name)
         holds = record_holds(txn, wait, request, request.holds) if request.holds else b""
         for name in names:
             owner_key = self.owner_key(namespace, name, session, request.owner)
@@ -428,7 +431,7 @@ class LockQueue(GrantQueue):
         for name in names:
             key = self.waiter_key(namespace, name, order)
             if why := self._explain_lock(txn, namespace, name, key):
-                return f"{name!r} is {why}"
+                return why if why == txn.recovery_reason else f"{name!r} is {why}"
         return ""
 
     def _explain_lock(self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes) -> str:
@@ -478,7 +481,7 @@ class LockQueue(GrantQueue):
         """
         start, end = self.waiters(namespace, name)
         first = txn.scan(start, end, limit=1)
-        if not first:
+        if not first or self._put_off(txn, namespace, name):
             return None
         waiter = decode_waiter(first[0].value)
         if waiter.permits or waiter.also:
@@ -548,7 +551,7 @@ class LockQueue(GrantQueue):
         Return the names of the locks that it now shares, whose next waiters may join it.
         """
         record = self.first_waiter(txn, namespace, name)
-        if record is None:
+        if record is None or self._put_off(txn, namespace, name):
             return []
         waiter = decode_waiter(record.value)
         names = [name, *waiter.also]

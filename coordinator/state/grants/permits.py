@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from msgspec.structs import astuple
 
 from coordinator.state import growth
-from coordinator.state.domain import DomainTxn, session_record
+from coordinator.state.domain import DomainTxn, session_record, store_record
 from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.grant_records import (
     Limit,
@@ -89,6 +89,9 @@ class PermitQueue(GrantQueue):
         """Return the key of the record that counts the permits."""
         return systemkey.pack(namespace, self.domain, "limit", name)
 
+    def _serving_timer(self, namespace: str, name: str) -> bytes:
+        return self.limit_key(namespace, name)
+
     # ------------------------------------------------------------- commands
 
     def _acquire_permits(
@@ -117,7 +120,7 @@ class PermitQueue(GrantQueue):
         limit = require_limit(txn, request)
         fields = waiter_fields(request, client, txn.meta.clock_ms, reason)
         waiter = PermitWaiter(*fields, request.permits)
-        if not head and limit.taken + waiter.permits <= limit.limit:
+        if not head and limit.taken + waiter.permits <= limit.limit and not self._withheld(txn):
             token = self._grant(txn, namespace, name, waiter, session, limit)
             self._store_limit(txn, namespace, name, limit)
             return TicketState(request.ticket, GRANTED, token=token)
@@ -127,16 +130,6 @@ class PermitQueue(GrantQueue):
         state = self._enqueue(txn, request, waiter, ticket_key, holds)
         self._store_limit(txn, namespace, name, limit)
         return state
-
-    def release(self, txn: DomainTxn, request: Claim) -> Struct:
-        """Release permits, and grant the waiters that now fit.
-
-        Raises:
-            NotHeld: The caller does not have them with this token.
-        """
-        held, ticket = self._require_holder(txn, request)
-        self._finish(txn, request, ticket)
-        return self._take_back(txn, request.namespace, request.name, held)
 
     def _require_holder(self, txn: DomainTxn, request: Claim) -> tuple[KeyValue, str]:
         """Return the holder record and its ticket, if session, owner and token match."""
@@ -163,7 +156,7 @@ class PermitQueue(GrantQueue):
             self._serve(txn, namespace, name)
             return self._result(txn.revision, True)
         held = self._co_holder(txn, namespace, name, record)
-        return self._take_back(txn, namespace, name, held, reason)
+        return self._end_grant(txn, namespace, name, held, reason)
 
     def remove(self, txn: DomainTxn, request: Named) -> Struct:
         """Delete the limit record, so that the next request sets the limit again.
@@ -215,7 +208,7 @@ class PermitQueue(GrantQueue):
 
     # ------------------------------------------------------------- the queue
 
-    def _take_back(
+    def _end_grant(
         self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str = ""
     ) -> Struct:
         """End a grant, record the reason in its ticket if there is one, and serve the queue."""
@@ -239,7 +232,7 @@ class PermitQueue(GrantQueue):
         """Grant waiters in order, until one does not fit into the limit."""
         for _ in range(SERVED_PER_ENTRY):
             first = self.first_waiter(txn, namespace, name)
-            if first is None:
+            if first is None or self._put_off(txn, namespace, name):
                 break
             waiter = decode_waiter(first.value)
             if waiter.permits > limit.most:
@@ -273,13 +266,8 @@ class PermitQueue(GrantQueue):
 
     def _store_limit(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Store the limit record, or delete it if it is unused and no operator has set it."""
-        key = self.limit_key(namespace, name)
-        if limit.taken or not limit.named or not self._is_queue_empty(txn, namespace, name):
-            before, value = txn.get(key), encode(limit)
-            if before is None or before.value != value:
-                txn.put(key, value)
-        else:
-            txn.delete(key)
+        is_kept = limit.taken or not limit.named or not self._is_queue_empty(txn, namespace, name)
+        store_record(txn, self.limit_key(namespace, name), encode(limit) if is_kept else None)
 
 
 def resized_bytes(record: KeyValue) -> int:

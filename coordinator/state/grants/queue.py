@@ -24,6 +24,7 @@ The invariants are:
   anew, so tokens only grow, while updating the record keeps the token.
 * A waiter has a waiter record, a ticket record and, unless it is at the head of its queue, an owner
   record. All of them end with its session.
+* Nothing is granted during the wait after a recovery. A timer serves the queue when it ends.
 * However long the queue is, granting reads only the holder and the waiters at its head.
 * The order of the writes within a command enters the hash chain. Changing it needs a new format.
 """
@@ -38,7 +39,6 @@ from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.deadlocks import (
     Wait,
     forget_holds,
-    forget_holds_of_namespace,
     record_holds,
 )
 from coordinator.state.grants.grant_records import (
@@ -142,6 +142,8 @@ class GrantQueue:
 
     _ticket_record: type[TicketRecord] = TicketRecord
     """The struct that a queued ticket is stored as."""
+    _waits_for_recovery = True
+    """Whether requests are queued during the wait after a recovery."""
 
     def __init__(self, domain: str, result: Callable[[int, bool], Struct]) -> None:
         self.domain = domain
@@ -249,6 +251,21 @@ class GrantQueue:
             sessions.append(held.lease)
         return sessions
 
+    def _withheld(self, txn: DomainTxn) -> str:
+        """Return why nothing is granted, during the wait after a recovery; otherwise empty."""
+        return txn.recovery_reason if self._waits_for_recovery else ""
+
+    def _put_off(self, txn: DomainTxn, namespace: str, name: str) -> bool:
+        """Return whether grants are withheld; if so, serve this queue when that ends."""
+        if not self._withheld(txn):
+            return False
+        txn.set_timer_after_recovery(self._serving_timer(namespace, name))
+        return True
+
+    def _serving_timer(self, namespace: str, name: str) -> bytes:
+        """Return the key of the timer at which `on_timer` grants the waiters that can proceed."""
+        return self.holder_key(namespace, name)
+
     # ------------------------------------------------------------- commands
 
     def _enqueue(
@@ -281,6 +298,7 @@ class GrantQueue:
             txn.put(owner_key, already_held, session)
         if waiter.timeout_ms is not None:
             txn.set_timer(waiter_key, waiter.timeout_ms)
+        self._put_off(txn, request.namespace, request.name)
         return TicketState(waiter.ticket, QUEUED, position=position)
 
     def _not_waiting(self, txn: DomainTxn, request: Acquire) -> TicketState:
@@ -431,11 +449,13 @@ class GrantQueue:
     # ------------------------------------------------------------- timers and ended sessions
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
-        """Expire a waiter that has timed out, or delete a ticket that ended a while ago."""
-        namespace, _, kind, name, last = systemkey.unpack(key)
+        """Expire a waiter that has timed out, delete an ended ticket, or serve the queue."""
+        namespace, _, kind, name, *last = systemkey.unpack(key)
         if kind == "waiter":
             reason = self._explain_wait(txn, str(namespace), str(name), key) or "timeout"
-            self._leave(txn, str(namespace), str(name), int(last), EXPIRED, reason)
+            self._leave(txn, str(namespace), str(name), int(last[0]), EXPIRED, reason)
+        elif kind == "holder" and txn.get(key) is None:
+            self._grant_next_waiter(txn, str(namespace), str(name))
         elif kind in ("ticket", finished_tickets.KIND):
             txn.delete(key)
 
@@ -452,7 +472,7 @@ class GrantQueue:
         """Unmark the grants, of any namespace, that a waiter held while it waited."""
         namespace, _, kind, *_ = systemkey.unpack(record.key)
         if kind == "owner" and record.value:
-            forget_holds_of_namespace(txn, record.value, str(namespace))
+            forget_holds(txn, record.value, lambda wait: wait.namespace == namespace)
 
     # ------------------------------------------------------------- the queue
 
@@ -465,7 +485,7 @@ class GrantQueue:
     def _grant_next_waiter(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         """Grant a free grant to the first waiter; return its holder record, None if none waits."""
         first = self.first_waiter(txn, namespace, name)
-        if first is None:
+        if first is None or self._put_off(txn, namespace, name):
             return None
         return self._make_sole_holder(txn, namespace, name, first, decode_waiter(first.value))
 
@@ -511,7 +531,7 @@ class GrantQueue:
         # A shared lock's own record has no session; its holders' records follow it.
         held = [record for record in txn.scan(*holders, limit=2) if record.lease]
         if not held:
-            return ""
+            return self._withheld(txn)
         first = decode_holder(held[0].value)
         others = txn.count(held[0].key, holders[1], COUNTED_MAX + 1) - 1
         start, end = self.waiters(namespace, name)
@@ -536,7 +556,7 @@ class GrantQueue:
         owner = txn.delete(self.owner_key(namespace, name, record.lease, waiter.owner))
         if owner is not None and owner.value:
             wait = Wait(self.domain, namespace, name, waiter.ticket, tuple(waiter.also))
-            forget_holds(txn, owner.value, wait)
+            forget_holds(txn, owner.value, lambda other: other == wait)
         if waiter.also:
             txn.delete(self._key("set", namespace, name, order_of(record.key)))
         txn.cancel_timer(record.key)
@@ -603,7 +623,7 @@ class ExclusiveQueue(GrantQueue):
             # `on_lease_end` may still be pending for the last holder: waiters come first.
             held = self._grant_next_waiter(txn, namespace, name)
         waiter = Waiter(*waiter_fields(request, client, txn.meta.clock_ms, reason, value))
-        if held is None:
+        if held is None and not self._withheld(txn):
             held = txn.put(held_key, encode(holder_of(waiter, txn.meta.clock_ms)), session)
             return TicketState(request.ticket, GRANTED, token=held.create_revision)
         if request.timeout_ms is not None and request.timeout_ms <= 0:

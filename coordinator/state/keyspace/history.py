@@ -12,8 +12,6 @@ from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from coordinator_sdk.protocol.kv import KeyValue
 
     from .records import Events
@@ -100,16 +98,6 @@ class RevisionLog:
         self._held[revision] = (events, size)
         self.last = revision
         self.bytes_held += size
-        if self.bytes_held > self.bytes_max:
-            self._evict()
-
-    def extend(self, first: int, changes: Sequence[Events], sizes: Sequence[int]) -> None:
-        """Like `append`, for consecutive revisions."""
-        assert first == self.last + 1, "revisions of the tail must have no gap"
-        self.last += len(changes)
-        held = zip(changes, sizes, strict=True)
-        self._held.update(zip(range(first, self.last + 1), held, strict=True))
-        self.bytes_held += sum(sizes)
         if self.bytes_held > self.bytes_max:
             self._evict()
 

@@ -1,4 +1,4 @@
-"""A union of key ranges, which tells in logarithmic time whether it overlaps a key or a range."""
+"""A union of key ranges, which tells in logarithmic time whether it overlaps a range."""
 
 from __future__ import annotations
 
@@ -25,7 +25,3 @@ class KeyRanges:
         """Return whether a range, unbounded if ``upper`` is None, contains one of these keys."""
         at = bisect_right(self._uppers, lower)
         return at < len(self._lowers) and (upper is None or self._lowers[at] < upper)
-
-    def __contains__(self, key: bytes) -> bool:
-        at = bisect_right(self._uppers, key)
-        return at < len(self._lowers) and self._lowers[at] <= key

@@ -21,6 +21,7 @@ from .history import TAIL_BYTES_MAX, RevisionLog, TimeIndex
 from .leases import LeaseTable
 from .ranges import CHUNK_KEYS, PendingRange, current_steps, drain, past_steps
 from .records import (
+    DIGEST_MASK,
     FIRST_REVISION,
     OVERHEAD_BYTES,
     SPACES,
@@ -28,11 +29,11 @@ from .records import (
     Events,
     KeyspaceMeta,
     Row,
-    RowDigest,
     RowPosition,
     Version,
     event_of,
     record_of,
+    rows_digest,
     upper_bound,
 )
 from .space import Space
@@ -59,6 +60,7 @@ class Keyspace:
     Attributes:
         revision: The published revision.
         compact_revision: Reads below it are refused; 0 before the first compaction.
+        origin: The revision to which a new cluster jumped from the first; 0 if it did not.
         bytes_used: The size that the quota bounds: every retained version, tombstones included,
             costs its key, its value and a fixed overhead. Replicated: equal on all members at the
             same applied index.
@@ -77,6 +79,7 @@ class Keyspace:
         self.stores = tuple(Space(number) for number in range(SPACES))
         self.revision = FIRST_REVISION
         self.compact_revision = 0
+        self.origin = 0
         self.bytes_used = 0
         self.written_bytes = 0
         self.history_bytes = 0
@@ -96,7 +99,9 @@ class Keyspace:
     @property
     def meta(self) -> KeyspaceMeta:
         """The metadata to store with the rows published so far."""
-        return KeyspaceMeta(self.revision, self.compact_revision, self.bytes_used, self.digest)
+        return KeyspaceMeta(
+            self.revision, self.compact_revision, self.bytes_used, self.digest, self.origin
+        )
 
     @property
     def live_bytes(self) -> int:
@@ -283,16 +288,19 @@ class Keyspace:
 
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
         """The published records of a range, in chunks; none is empty."""
-        if not range_end:
-            record = self.get(space, key)
-            if record is not None:
-                yield [record]
-            return
         store = self.stores[space]
         for names in store.all_chunks(key, upper_bound(range_end), CHUNK_KEYS):
             records = [kv for kv in (self.get(space, name) for name in names) if kv is not None]
             if records:
                 yield records
+
+    def check_readable(self, revision: int) -> None:
+        """Raise `FutureRevision` or `Compacted` unless the state at a revision can be read."""
+        if revision > self.revision:
+            raise refusals.future_revision(revision, self.revision)
+        # A revision before the origin is mistyped, or is from a cluster that this one replaced.
+        if revision < self.compact_revision or FIRST_REVISION < revision < self.origin:
+            raise refusals.compacted(max(self.compact_revision, self.origin))
 
     def range(self, op: Range) -> RangeResult | PendingRange:
         """Answer a range from the published state, or as of the revision it asks for.
@@ -305,12 +313,10 @@ class Keyspace:
             Compacted: The revision is below the compact revision.
         """
         at = op.revision
-        if at > self.revision:
-            raise refusals.future_revision(at, self.revision)
         if at <= 0:
             at = self.revision
-        elif at < self.compact_revision:
-            raise refusals.compacted(self.compact_revision)
+        else:
+            self.check_readable(at)
         store = self.stores[op.space]
         if at == self.revision and (self.open is None or not self.open.changed):
             return drain(current_steps(store, op, self.revision))
@@ -424,7 +430,7 @@ class Keyspace:
         if revision > self.revision:
             raise refusals.future_revision(revision, self.revision)
         at = revision or self.revision
-        digest = RowDigest()
+        digest = 0
         for store in self.stores:
             for names in store.all_chunks(b"", None, CHUNK_KEYS):
                 if at < self.compact_revision:
@@ -442,17 +448,12 @@ class Keyspace:
                     if stored is not None:
                         records.append(stored)
                 values = yield [(version.mod_revision, version.sub) for version in unresolved]
-                records += self._filled(unresolved, values or ())
-                digest.add(store.number, records)
-        return digest.value
-
-    def _filled(
-        self, unresolved: list[Version], values: Sequence[bytes | None]
-    ) -> Iterator[KeyValue]:
-        for version, value in zip(unresolved, values, strict=True):
-            if value is None:
-                raise refusals.compacted(self.compact_revision)
-            yield record_of(version, value)
+                for version, value in zip(unresolved, values or (), strict=True):
+                    if value is None:
+                        raise refusals.compacted(self.compact_revision)
+                    records.append(record_of(version, value))
+                digest += rows_digest(store.number, records)
+        return digest & DIGEST_MASK
 
 
 class PastEvents:
@@ -491,10 +492,16 @@ class PastEvents:
             self.missing.append((version.mod_revision, version.sub))
             self._unresolved.append((event, version))
 
-    def fill(self, values: Sequence[bytes | None]) -> None:
-        """Fill in the fetched values, in the order of `missing`; None for one that is gone."""
+    def fill(self, values: Sequence[bytes | None], compact_revision: int) -> None:
+        """Fill in the fetched values, in the order of `missing`; None for one that is gone.
+
+        Raises:
+            Internal: A value is gone although no compaction has released it.
+        """
         for (event, version), value in zip(self._unresolved, values, strict=True):
             if value is not None:
                 event.prev_kv = record_of(version, value)
+            elif event.kv.mod_revision > compact_revision:
+                raise refusals.damaged(f"a row of revision {version.mod_revision} is missing")
         self.missing = []
         self._unresolved = []

@@ -137,6 +137,7 @@ class Loader:
             yield from self._records_steps(space, verify)
         keyspace.revision = meta.revision
         keyspace.compact_revision = meta.compact_revision
+        keyspace.origin = meta.origin
         keyspace.log = RevisionLog(meta.revision, keyspace.log.bytes_max)
         if verify and keyspace.digest & DIGEST_MASK != meta.digest:
             raise refusals.damaged("the rows do not match their stored digest")

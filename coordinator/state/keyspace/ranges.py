@@ -11,6 +11,7 @@ entry can be driven in slices; `drain` runs one to its end.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult, SortOrder, SortTarget
@@ -48,6 +49,7 @@ def drain(steps: Steps[Outcome]) -> Outcome:
             return outcome
 
 
+@dataclass(slots=True, eq=False)
 class PendingRange:
     """A historical range that still needs values from the state database.
 
@@ -56,15 +58,10 @@ class PendingRange:
         missing: (position in ``result.kvs``, mod_revision, sub) of every value to fetch.
     """
 
-    __slots__ = ("_finish", "missing", "result")
-
-    def __init__(
-        self, result: RangeResult, missing: list[tuple[int, int, int]], finish: Range | None
-    ) -> None:
-        self.result = result
-        self.missing = missing
-        # Set if the answer can be sorted and limited only once the values are there.
-        self._finish = finish
+    result: RangeResult
+    missing: list[tuple[int, int, int]]
+    _finish: Range | None
+    """Set if the answer can be sorted and limited only once the values are there."""
 
     def fill(self, values: Sequence[bytes | None], compact_revision: int = 0) -> RangeResult:
         """Fill in the fetched values, in the order of `missing`.

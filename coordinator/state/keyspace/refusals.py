@@ -27,10 +27,20 @@ def future_revision(revision: int, current: int) -> FutureRevision:
     )
 
 
-def lost_in_failover(gap_end: int) -> Compacted:
-    """A stream resumes after a revision that was skipped in a failover."""
+def damaged_history(revision: int) -> Compacted:
+    """A stream has to pass a damaged version, whose key its reader may not be allowed to know."""
     return Compacted(
-        "the revision to resume after was lost in a failover", compact_revision=gap_end
+        f"this member's history is damaged at or before revision {revision}: use another member, "
+        "or resume after that revision; the member's log names the key",
+        compact_revision=revision + 1,
+    )
+
+
+def lost_in_failover(gap_end: int) -> Compacted:
+    """A stream resumes after a revision that was skipped in a failover, or by a new cluster."""
+    return Compacted(
+        "the revision to resume after was lost in a failover, or belongs to an earlier cluster",
+        compact_revision=gap_end,
     )
 
 

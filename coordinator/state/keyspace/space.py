@@ -74,6 +74,12 @@ class Space:
         version = versions[position - 1]
         return version if version.version else None
 
+    def versions(self, key: bytes, count: int = 0) -> list[KeyValue | Version]:
+        """The last versions of a key, or all for 0, including deletions; the newest last."""
+        live = [self.live[key]] if key in self.live else []
+        versions: list[KeyValue | Version] = [*self.history.get(key, [])[-count:], *live]
+        return versions[-count:]
+
     def count(self, lower: bytes, upper: bytes | None) -> int:
         """How many live keys lie in a range."""
         return self.keys.count(lower, upper)
@@ -85,14 +91,16 @@ class Space:
     def first(self, lower: bytes, upper: bytes | None, count: int) -> list[KeyValue]:
         """The first live records of a range, in order."""
         names = self.keys.first(lower, upper, count)
-        return [self.live[name] for name in names]
+        if len(names) == 1:
+            return [self.live[names[0]]]
+        return list(map(self.live.__getitem__, names)) if names else []
 
     def last(self, lower: bytes, upper: bytes | None, count: int) -> list[KeyValue]:
         """The last live records of a range, the last one first, without walking the range."""
         names = self.keys.last(lower, upper, count)
         if len(names) == 1:
             return [self.live[names[0]]]
-        return [self.live[name] for name in reversed(names)]
+        return list(map(self.live.__getitem__, reversed(names)))
 
     def live_chunks(self, lower: bytes, upper: bytes | None, size: int) -> Iterator[list[bytes]]:
         """The live keys of a range in order, in lists of at most ``size``; none is empty.

@@ -19,7 +19,6 @@ from coordinator_sdk.protocol.kv import (
     Event,
     EventType,
     KeyValue,
-    Put,
     Range,
     RangeResult,
 )
@@ -134,11 +133,6 @@ class Transaction:
     def record_chunks(self, space: int, key: bytes, range_end: bytes) -> Iterator[list[KeyValue]]:
         """The live records of a range, in chunks; keys may be changed between chunks."""
         store = self._stores[space]
-        if not range_end:
-            record = store.live.get(key)
-            if record is not None:
-                yield [record]
-            return
         for names in store.live_chunks(key, upper_bound(range_end), CHUNK_KEYS):
             yield list(map(store.live.__getitem__, names))
 
@@ -304,8 +298,6 @@ class Transaction:
             FutureRevision: A range asks for a revision above the published one.
             Compacted: A range asks for a revision below the compact revision.
         """
-        if type(op) is Put:
-            return execute.put(self, op)
         return drain(execute.steps(self, op))
 
     # -- leases ----------------------------------------------------------------------------
@@ -407,20 +399,15 @@ class Transaction:
         assert keyspace.open is self, "a transaction ends once"
         keyspace.open = None
         leases = () if self._lease_changes is None else tuple(self._lease_changes.items())
-        revision, events, added_bytes, history_bytes = (
-            self.revision,
-            self.events,
-            self._added_bytes,
-            self._history_bytes,
-        )
+        revision, events, added_bytes = self.revision, self.events, self._added_bytes
         if not events:
             return Commit(self.published, events, leases)
         keyspace.revision = revision
         keyspace.bytes_used += added_bytes
         keyspace.written_bytes += added_bytes
-        keyspace.history_bytes += history_bytes
+        keyspace.history_bytes += self._history_bytes
         keyspace.digest = (keyspace.digest + self._digest) & DIGEST_MASK
-        keyspace.log.append(revision, events, added_bytes + history_bytes)
+        keyspace.log.append(revision, events, added_bytes + self._history_bytes)
         keyspace.times.record(self.clock_ms, revision)
         return Commit(revision, events, leases, self._digests)
 

@@ -73,8 +73,6 @@ DELIVERY_EVENTS: Final = 20
 LOCAL_STREAM: Final = 0
 """The id of the only stream of a `LocalSink`."""
 
-_Hit = tuple[SpanAudience, tuple[int, ...]]
-"""An audience, and the positions of the events in its span."""
 _Batches = dict[tuple[WatchFilter, tuple[int, ...]], EncodedBatch | None]
 
 
@@ -178,9 +176,7 @@ class WatchHub:
             for audience in match(space, event.kv.key):
                 hits.setdefault(audience, []).append(number)
         if hits:
-            self._deliver(
-                [(audience, tuple(numbers)) for audience, numbers in hits.items()], events
-            )
+            self._deliver(hits, events)
 
     def publish_steps(self, revision: int, events: Events) -> Steps[None]:
         """Deliver a revision to the synced watchers, all events a watcher sees in one item.
@@ -213,7 +209,7 @@ class WatchHub:
                     for audience in match(space, event.kv.key):
                         hits.setdefault(audience, []).append(number)
         self.revision = revision
-        self._deliver([(audience, tuple(numbers)) for audience, numbers in hits.items()], events)
+        self._deliver(hits, events)
         self._call_listeners()
         self._wake(self._waiting.pop(revision + 1, ()))
 
@@ -229,13 +225,14 @@ class WatchHub:
         events = self._log.events(revision)
         return None if events is None else self._with_derived(events)
 
-    def _deliver(self, hits: list[_Hit], events: Events) -> None:
+    def _deliver(self, hits: dict[SpanAudience, list[int]], events: Events) -> None:
+        """Deliver to each audience the events at the positions that lie in its span."""
         # A delivery may end watches and open others: nobody joins before all are done.
         self._is_publishing = True
         batches: _Batches = {}
         try:
-            for audience, numbers in hits:
-                self._deliver_audience(audience, numbers, events, batches)
+            for audience, numbers in hits.items():
+                self._deliver_audience(audience, tuple(numbers), events, batches)
         finally:
             self._is_publishing = False
 
@@ -551,6 +548,19 @@ class WatchHub:
         self._lagging.feed(watchers, events_by_revision.get, following, last, None)
         self._settle_fed(watchers)
 
+    def end_damaged(self, fetch: Fetch, revision: int) -> None:
+        """Give up a fetch that met a damaged version, and end the watches that have to pass it.
+
+        They end as if the history up to ``revision`` were compacted, which every client handles.
+        """
+        self.abandon(fetch)
+        error = refusals.damaged_history(revision)
+        item = EncodedBatch(WatchCancelled(error.code, error.message, revision + 1))
+        for watcher in tuple(self._lagging.deep):
+            if fetch.first <= watcher.next_revision <= revision and watcher in self._lagging.deep:
+                self._forget(watcher)
+                watcher.sink.deliver([watcher.stream], self.revision, item)
+
     def abandon(self, fetch: Fetch) -> None:
         """Give up a fetch; `catch_up` will request it again."""
         if fetch is self._fetch:
@@ -643,18 +653,13 @@ class WatchHub:
                 examined = 0
                 yield
 
-    def lags(self) -> list[Lag]:
-        """The lag of every watcher that is not synced."""
-        lags = (self.lag_of(watcher.sink, watcher.stream) for watcher in self._all())
-        return [lag for lag in lags if lag is not None]
-
     def lag_of(self, sink: EventSink, stream: int) -> Lag | None:
         """A watcher's lag; None if it is synced, or does not exist."""
         watcher = self._find(sink, stream)
         if watcher is None or watcher.state is WatcherState.SYNCED:
             return None
-        behind = max(self.revision + 1 - watcher.next_revision, 0)
-        return Lag(stream, watcher.span, watcher.state, watcher.next_revision, behind, sink)
+        behind = max(self._log.count_after(watcher.next_revision - 1), 0)
+        return Lag(watcher.state, behind)
 
     @property
     def is_watched(self) -> bool:

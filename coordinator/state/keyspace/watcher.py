@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from coordinator.wire.culprit import mark_culprit
 from coordinator_sdk.protocol.kv import (
@@ -202,14 +202,12 @@ class SinkAudience:
         return watchers
 
 
+@dataclass(slots=True, eq=False)
 class SpanAudience:
     """The synced watchers of one span."""
 
-    __slots__ = ("sink_audiences", "span")
-
-    def __init__(self, span: Span) -> None:
-        self.span = span
-        self.sink_audiences: dict[tuple[EventSink, WatchFilter], SinkAudience] = {}
+    span: Span
+    sink_audiences: dict[tuple[EventSink, WatchFilter], SinkAudience] = field(default_factory=dict)
 
 
 class Fetch(NamedTuple):
@@ -224,15 +222,12 @@ class Fetch(NamedTuple):
 class Lag(NamedTuple):
     """How far one watcher is behind."""
 
-    stream: int
-    span: Span
     state: WatcherState
-    next_revision: int
     behind: int
     """How many published revisions it has not received."""
-    sink: Any = None
 
 
+@dataclass(slots=True, eq=False)
 class LocalSink:
     """Hands the events of one watcher to a function inside the server. Never full.
 
@@ -240,36 +235,27 @@ class LocalSink:
     its owner recover as it does after a compaction.
     """
 
-    __slots__ = ("_on_error", "_on_events", "_on_lost")
-
+    on_events: Callable[[int, list[Event]], None]
+    on_lost: Callable[[int], None] | None
+    on_error: Callable[[LocalSink, Exception], None]
     is_full = False
-
-    def __init__(
-        self,
-        on_events: Callable[[int, list[Event]], None],
-        on_lost: Callable[[int], None] | None,
-        on_error: Callable[[LocalSink, Exception], None],
-    ) -> None:
-        self._on_error = on_error
-        self._on_events = on_events
-        self._on_lost = on_lost
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Pass an item on."""
         item = batch.item
         if isinstance(item, WatchEvents):
             try:
-                self._on_events(item.revision, item.events)
+                self.on_events(item.revision, item.events)
             except Exception as error:
                 mark_culprit(error, item.events[0].kv.key)
-                self._on_error(self, error)
+                self.on_error(self, error)
                 self._lose(item.revision)
         elif isinstance(item, WatchCancelled):
             self._lose(item.compact_revision)
 
     def _lose(self, revision: int) -> None:
         try:
-            if self._on_lost is not None:
-                self._on_lost(revision)
+            if self.on_lost is not None:
+                self.on_lost(revision)
         except Exception as error:
-            self._on_error(self, error)
+            self.on_error(self, error)

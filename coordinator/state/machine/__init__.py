@@ -20,6 +20,7 @@ the leader answers it once a quorum has confirmed, after the request arrived, th
 **Two releases in one cluster.** Each member publishes the newest format of commands that it knows
 (`coordinator.wire.command.MemberPublish`). The lowest of these is the cluster's format
 (`formats.raised`), from the same entry on at every member. Commands choose their behaviour by it
-(``txn.format``), and `formats.refusal` rejects a command that some member does not know. The rules
-for changing a command are in ``docs/contributing/changing-commands.md``.
+(``txn.format``), and `formats.refusal` rejects a command that some member does not know. A format
+below `coordinator.wire.command.LOWEST` is only replayed. The rules for changing a command are in
+``docs/contributing/changing-commands.md``.
 """

@@ -65,6 +65,9 @@ def apply_at_quota(txn: EntryTxn, command: Any) -> Any:
         return result
     if has_room and _grown_titles(txn).isdisjoint(machine.usage.message_titles):
         return result
+    end = machine.quota_bytes + growth.room_bytes(machine.quota_bytes)
+    if has_room and txn.is_consumer and machine.keyspace.live_bytes < end:
+        return result
     raise growth.no_space()
 
 

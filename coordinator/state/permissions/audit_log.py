@@ -154,12 +154,7 @@ class AuditLog:
 def _subject(command: Any) -> str:
     """Name the user, role or API key that a command changes, without any secret."""
     key = getattr(command, "key", 0)
-    parts = {
-        "user": getattr(command, "user", ""),
-        "role": getattr(command, "role", ""),
-        "namespace": getattr(command, "namespace", ""),
-        "issuer": getattr(command, "issuer", ""),
-        "pattern": getattr(command, "pattern", ""),
-        "key": f"{key:016x}" if isinstance(key, int) and key else "",
-    }
+    fields = "user", "role", "namespace", "issuer", "pattern"
+    parts = {field: getattr(command, field, "") for field in fields}
+    parts["key"] = f"{key:016x}" if isinstance(key, int) and key else ""
     return ", ".join(f"{kind} {name}" for kind, name in parts.items() if name)

@@ -137,13 +137,7 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
         case TokenRevoke(is_external=True) if command.user not in store.users:
             role_rules.revoke_token(store, command, clock_ms)
         case TokenRevoke():
-            store.revoke_token(
-                command.user,
-                command.token,
-                command.issued_ms,
-                command.expires_ms,
-                is_external=command.is_external,
-            )
+            store.revoke_token(command)
         case LogoutsExpire():
             store.expire_logouts(command.users, command.now_ms)
 

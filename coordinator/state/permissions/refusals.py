@@ -17,6 +17,7 @@ from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.permissions.rights import Rights
 from coordinator.state.permissions.rules import may_read_grant, may_use_guard
 from coordinator.state.permissions.store import AuthStore
+from coordinator.wire import features
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 from coordinator_sdk.protocol.kv import Guard
@@ -51,7 +52,7 @@ def refusal_of(rule: Rule, requester: Requester, request: Any) -> PermissionDeni
     auth, keyspace = _empty_state()
     passes = rule.allows(requester._replace(rights=recorder, auth=auth, keyspace=keyspace), request)
     missing = _missing_for_guards(requester, request) if passes else recorder.missing
-    needs = " or ".join(map(_describe, missing)) or _quote_rule(rule, request)
+    needs = " or ".join(map(_describe, missing)) or _quote_rule(rule, requester, request)
     return PermissionDenied(f"{PERMISSION_DENIED}: needs {needs}", missing=missing)
 
 
@@ -163,10 +164,11 @@ def _place(namespace: str, name: str) -> str:
     return (f" on {name!r}" if name else "") + (f" in namespace {namespace!r}" if namespace else "")
 
 
-def _quote_rule(rule: Rule, request: Any) -> str:
+def _quote_rule(rule: Rule, requester: Requester, request: Any) -> str:
     """Quote a rule, and name the object as the request does."""
     names = (getattr(request, field, "") for field in ("name", "service", "topic"))
     name = next(filter(None, names), "")
     place = _place(_shown(getattr(request, "namespace", "")), _shown(name))
-    needs = rule.needs.replace("`", "")
+    is_older = rule.needs_before_10 and requester.format < features.SAFE_GROUPS
+    needs = (rule.needs_before_10 if is_older else rule.needs).replace("`", "")
     return f"{needs} (requested{place})" if place else needs

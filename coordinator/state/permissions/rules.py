@@ -81,11 +81,13 @@ class Rule:
             authentication.
         hide: Removes from a listing's result what the requester may not see. Called with the
             requester, the request and the result. It raises if nothing of the result may be seen.
+        needs_before_10: The text of ``needs`` in refusals before format 10, if it was different.
     """
 
     needs: str
     allows: Callable[[Requester, Any], bool] | None
     hide: Callable[[Requester, Any, Any], None] | None = None
+    needs_before_10: str = ""
 
 
 OPEN = Rule("nothing", None)

@@ -54,6 +54,7 @@ from coordinator_sdk.protocol.auth import ROOT, DomainPermission, KeyPermission
 
 if TYPE_CHECKING:
     from coordinator.state.permissions.rights import Rights
+    from coordinator.wire.command import TokenRevoke
 
 _key_range = attrgetter("key", "range_end")
 
@@ -111,7 +112,7 @@ class AuthStore:
         )
 
     def load(self, meta: bytes | None, tables: dict[str, dict[Any, bytes]]) -> None:
-        """Load what `meta` and `dump_changes` returned."""
+        """Load what `meta` and `dump_changes` returned, into a new store."""
         if meta is not None:
             stored = decode_meta(meta)
             self.enabled, self.revision = stored.enabled, stored.revision
@@ -120,11 +121,6 @@ class AuthStore:
         self.users = {name: decode_user(data) for name, data in tables["users"].items()}
         self.roles = {name: decode_role(data) for name, data in tables["roles"].items()}
         self.api_keys = {key: decode_key(data) for key, data in tables["api_keys"].items()}
-        self.logout_expiries = {}
-        self.rights = {}
-        self.rights_by_roles = {}
-        self.rule_index = PatternIndex()
-        self.certificate_users = {}
         for user in self.users.values():
             self._track_logout_expiry(user)
             self._index_certificates(user)
@@ -408,15 +404,16 @@ class AuthStore:
 
     # ------------------------------------------------------------ logouts
 
-    def revoke_token(
-        self, name: str, token: bytes, issued_ms: int, expires_ms: int, *, is_external: bool
-    ) -> None:
+    def revoke_token(self, command: TokenRevoke) -> None:
         """Revoke a user's token by its digest; do nothing if it is revoked or the user is gone."""
-        user = self.users.get(name)
-        if user is None or token in user.logouts:
+        user = self.users.get(command.user)
+        if user is None or command.token in user.logouts:
             return
-        self._commit("users", name)
-        add_logout(user, token, LogoutRecord(issued_ms, expires_ms, self.revision, is_external))
+        self._commit("users", command.user)
+        logout = LogoutRecord(
+            command.issued_ms, command.expires_ms, self.revision, command.is_external
+        )
+        add_logout(user, command.token, logout)
         self._track_logout_expiry(user)
 
     def expire_logouts(self, names: list[str], now_ms: int) -> None:

@@ -6,5 +6,5 @@ format.
 
 ``kinds`` says how a record counts and ``owners`` for whom. A ``ledger`` sums up the changes of one
 entry, and ``usage`` refuses them or adds them to the ``accounts``. The quotas themselves are
-``records`` in the system keyspace, which ``commands`` write.
+``records`` in the system keyspace, which ``machine.quota_commands`` write.
 """

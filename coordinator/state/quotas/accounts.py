@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.quotas.owners import KEYS
 from coordinator.state.quotas.records import NAMESPACE, PREFIX, QuotaRecord
 from coordinator.wire.quota_limits import allowance_of
@@ -71,14 +70,6 @@ class Account(Counter):
     def is_full(self) -> bool:
         """Whether a limit is reached."""
         return self.bytes >= self.byte_limit or self.objects >= self.object_limit
-
-    @property
-    def room_bytes(self) -> int:
-        """A size of new records below which neither limit can be reached."""
-        # No record is smaller than OVERHEAD_BYTES.
-        return min(
-            self.byte_limit - self.bytes, (self.object_limit - self.objects) * OVERHEAD_BYTES
-        )
 
     @property
     def allowance_bytes(self) -> int:

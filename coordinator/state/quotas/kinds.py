@@ -31,13 +31,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator_sdk.protocol.kv import KeyValue
 
 Measure = Callable[[KeyValue], int]
 """Returns the counted bytes of a record; the rest of it is overhead."""
+Writer = Literal["publisher", "consumer", "other"]
+"""Who adds data. If messages fill a quota, the consumers that hold them may add a few more, and
+other data has room beside all messages."""
 
 
 class RecordKind(NamedTuple):

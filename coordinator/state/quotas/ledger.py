@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace.records import Events
     from coordinator.state.keyspace.space import Space
     from coordinator.state.quotas.owners import KeyOwners, Owner, RecordOwners
-    from coordinator_sdk.protocol.kv import Event, KeyValue
+    from coordinator_sdk.protocol.kv import KeyValue
 
 BULK_EVENTS_MIN: Final = 8
 """Fewer events than this are faster to sum one by one."""
@@ -87,12 +87,8 @@ class Ledger:
         is_system = list(map(_space, events))  # USER is 0, and SYSTEM is 1.
         for space, wanted in ((USER, map(not_, is_system)), (SYSTEM, is_system)):
             if changes := list(compress(map(_event, events), wanted)):
-                self.add_events(space, changes)
-
-    def add_events(self, space: int, events: Sequence[Event]) -> None:
-        """Add changes of one space."""
-        self.add_sorted(space, sorted(filter(_version, map(_new, events)), key=_key), 1)
-        self.add_sorted(space, sorted(filter(None, map(_old, events)), key=_key), -1)
+                self.add_sorted(space, sorted(filter(_version, map(_new, changes)), key=_key), 1)
+                self.add_sorted(space, sorted(filter(None, map(_old, changes)), key=_key), -1)
 
     def add_sorted(self, space: int, stored: Sequence[KeyValue], sign: int = 1) -> None:
         """Add records that are in key order; with the sign -1, subtract them."""

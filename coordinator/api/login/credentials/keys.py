@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from jose import jwk
 from jose.exceptions import JOSEError
-from jose.utils import long_to_base64
+from jose.utils import base64url_encode
 
 from coordinator.api.login.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 SECRET_BYTES_MIN: Final = 32
 RSA_BITS_MIN: Final = 2048
-_PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
+_PUBLIC_FIELDS: Final = {"RS256": ("e", "kty", "n"), "ES256": ("crv", "kty", "x", "y")}
 
 
 def secret_key(secret: bytes, kid: str = "") -> TokenKey:
@@ -47,7 +47,7 @@ def secret_key(secret: bytes, kid: str = "") -> TokenKey:
         raise InvalidKey(f"a secret for HS256 must have at least {SECRET_BYTES_MIN} bytes")
     if _is_asymmetric(secret):
         raise InvalidKey("an asymmetric key or a certificate cannot be a secret for HS256")
-    name = kid or _unpadded(hmac.digest(secret, b"kid", "sha256")[:12])
+    name = kid or base64url_encode(hmac.digest(secret, b"kid", "sha256")[:12]).decode()
     key = _construct(secret, "HS256")
     return TokenKey(name, "HS256", key, key)
 
@@ -97,62 +97,34 @@ def from_jwk(fields: Mapping[str, Any]) -> TokenKey:
     kid = fields.get("kid")
     if not isinstance(kid, str) or not 0 < len(kid) <= KID_CHARACTERS_MAX:
         raise InvalidKey("the key has no ID (kid)")
+    # jose would build a private key from further fields, and has no limit on a number's size.
+    names = _PUBLIC_FIELDS[algorithm]
     try:
-        key = (_rsa_of if algorithm == "RS256" else _ec_of)(fields)
-    except (KeyError, TypeError, ValueError, AttributeError):
+        public = {name: fields[name] for name in names if len(fields[name]) <= 4096}
+        key = jwk.construct(public, algorithm).prepared_key  # type: ignore[attr-defined]
+    except (JOSEError, KeyError, TypeError, ValueError):
         raise InvalidKey("the key is malformed") from None
     return _asymmetric(key, algorithm, kid=kid)
 
 
-def _rsa_of(fields: Mapping[str, Any]) -> _PublicKey:
-    return rsa.RSAPublicNumbers(_number(fields["e"]), _number(fields["n"])).public_key()
-
-
-def _ec_of(fields: Mapping[str, Any]) -> _PublicKey:
-    if fields["crv"] != "P-256":
-        raise ValueError
-    numbers = ec.EllipticCurvePublicNumbers(
-        _number(fields["x"]), _number(fields["y"]), ec.SECP256R1()
-    )
-    return numbers.public_key()
-
-
-def _number(text: str) -> int:
-    if len(text) > 4096:
-        raise ValueError
-    return int.from_bytes(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)), "big")
-
-
 def _asymmetric(key: object, algorithm: str, signing: Key | None = None, kid: str = "") -> TokenKey:
-    public: dict[str, str]
     if algorithm == "RS256" and isinstance(key, rsa.RSAPublicKey):
         if key.key_size < RSA_BITS_MIN:
             raise InvalidKey(f"an RSA key must have at least {RSA_BITS_MIN} bits")
-        rsa_numbers = key.public_numbers()
-        public = {
-            "e": long_to_base64(rsa_numbers.e).decode(),
-            "kty": "RSA",
-            "n": long_to_base64(rsa_numbers.n).decode(),
-        }
-    elif (
+    elif not (
         algorithm == "ES256"
         and isinstance(key, ec.EllipticCurvePublicKey)
         and isinstance(key.curve, ec.SECP256R1)
     ):
-        numbers = key.public_numbers()
-        public = {
-            "crv": "P-256",
-            "kty": "EC",
-            "x": _unpadded(numbers.x.to_bytes(32, "big")),
-            "y": _unpadded(numbers.y.to_bytes(32, "big")),
-        }
-    else:
         raise InvalidKey(f"must be a key for {algorithm}")
+    verifying = _construct(key, algorithm)
+    fields = verifying.to_dict()
+    public = {name: fields[name] for name in _PUBLIC_FIELDS[algorithm]}
     # The thumbprint of RFC 7638: the members in the order of their names, without spaces.
     canonical = json.dumps(public, sort_keys=True, separators=(",", ":")).encode()
-    name = kid or _unpadded(hashlib.sha256(canonical).digest())
+    name = kid or base64url_encode(hashlib.sha256(canonical).digest()).decode()
     public |= {"alg": algorithm, "kid": name, "use": "sig"}
-    return TokenKey(name, algorithm, _construct(key, algorithm), signing, public)
+    return TokenKey(name, algorithm, verifying, signing, public)
 
 
 def _construct(key: object, algorithm: str) -> Key:
@@ -188,7 +160,3 @@ def _is_jwk(text: bytes) -> bool:
         return isinstance(json.loads(text), dict)
     except (ValueError, RecursionError):
         return False
-
-
-def _unpadded(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()

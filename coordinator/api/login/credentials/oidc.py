@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import http.client
 import ssl
-import time
-import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import Final
@@ -74,13 +71,6 @@ def load_key_set(file: str) -> dict[str, TokenKey]:
         raise InvalidKey(f"{error.strerror or error}") from None
 
 
-class _RefuseRedirects(urllib.request.HTTPRedirectHandler):
-    """Refuses HTTP redirects."""
-
-    def redirect_request(self, *arguments: object, **keywords: object) -> None:
-        """Return no new request, so that the redirect becomes an error."""
-
-
 def fetch_key_set(url: str, token_file: str = "", ca_file: str = "") -> dict[str, TokenKey]:
     """Fetch a JSON Web Key Set. Blocks.
 
@@ -95,25 +85,31 @@ def fetch_key_set(url: str, token_file: str = "", ca_file: str = "") -> dict[str
     Raises:
         InvalidKey: It can't be fetched or used. The message quotes neither token nor answer.
     """
-    # Some issuers' firewalls reject urllib's default User-Agent.
+    from coordinator.net import http_client
+
     headers = _HEADERS | _authorization(token_file)
     try:
         context = dialling_context(ca_file or None)
     except (OSError, ValueError) as error:
         raise InvalidKey(f"ca-file {ca_file}: {_describe(error)}") from None
-    proxies = urllib.request.ProxyHandler(None if urlsplit(url).scheme == "https" else {})
-    https_handler = urllib.request.HTTPSHandler(context=context)
-    opener = urllib.request.build_opener(_RefuseRedirects, proxies, https_handler)
     try:
-        request = urllib.request.Request(url, headers=headers)
-        with opener.open(request, timeout=FETCH_SECONDS) as answer:
-            data = _read_body(answer)
-    except urllib.error.HTTPError as error:
-        error.close()
-        raise InvalidKey(f"the keys could not be fetched: HTTP status {error.code}") from None
-    except (OSError, ValueError, http.client.HTTPException) as error:
+        with http_client.os_errors(), http_client.connections(context, _proxy(url)) as pool:
+            status, data = http_client.send(
+                pool, "GET", url, FETCH_SECONDS, SET_BYTES_MAX, headers=headers
+            )
+    except (OSError, ValueError, ImportError) as error:  # A SOCKS proxy needs another package.
         raise InvalidKey(f"the keys could not be fetched: {_describe(error)}") from None
+    if status // 100 != 2:
+        raise InvalidKey(f"the keys could not be fetched: HTTP status {status}")
     return read_key_set(data)
+
+
+def _proxy(url: str) -> str | None:
+    """Return the environment's proxy for a URL with TLS."""
+    parts, proxy = urlsplit(url), urllib.request.getproxies().get("https")
+    if not proxy or parts.scheme != "https" or urllib.request.proxy_bypass(parts.netloc):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"
 
 
 def _authorization(token_file: str) -> dict[str, str]:
@@ -128,20 +124,8 @@ def _authorization(token_file: str) -> dict[str, str]:
     return {"Authorization": f"Bearer {token}"}
 
 
-def _read_body(answer: http.client.HTTPResponse) -> bytes:
-    """Read a body of limited size in limited time, however slowly it arrives."""
-    data, deadline = b"", time.monotonic() + FETCH_SECONDS
-    while len(data) <= SET_BYTES_MAX and (chunk := answer.read1(SET_BYTES_MAX + 1 - len(data))):
-        if time.monotonic() > deadline:
-            raise TimeoutError
-        data += chunk
-    return data
-
-
 def _describe(error: BaseException) -> str:
     """Describe an error without its message, which may quote a secret."""
-    if isinstance(error, urllib.error.URLError) and isinstance(error.reason, OSError):
-        error = error.reason
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the certificate is not trusted: {error.verify_message}"
     return getattr(error, "strerror", None) or type(error).__name__

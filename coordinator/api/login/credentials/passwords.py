@@ -15,7 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from coordinator_sdk.errors import Exhausted, InvalidRequest
+from coordinator.api.field_rules import invalid
+from coordinator_sdk.errors import Exhausted
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -71,11 +72,9 @@ def check_password(password: str) -> None:
         InvalidRequest: It is empty, or too long.
     """
     if not password:
-        raise InvalidRequest("password: must not be empty", field="password")
+        raise invalid("password", "must not be empty")
     if len(password.encode("utf-8", "surrogatepass")) > PASSWORD_BYTES_MAX:
-        raise InvalidRequest(
-            f"password: must be at most {PASSWORD_BYTES_MAX} bytes", field="password"
-        )
+        raise invalid("password", f"must be at most {PASSWORD_BYTES_MAX} bytes")
 
 
 def _scrypt(password: str, salt: bytes, cost: int, block: int, passes: int) -> bytes:

@@ -27,7 +27,6 @@ class Proof:
         scope: Restricts the user's permissions, see `coordinator.state.permissions.rights`; empty
             for none.
         expires_ms: Unix time at which the credential expires; 0 for never.
-        began_ms: Unix time of the original login; 0 if unknown.
         is_login: Whether the credential is a token from a login to this cluster.
         token: The digest that identifies a token in a logout; empty for other credentials. A
             renewed token has the digest of the first token of its login.
@@ -45,7 +44,6 @@ class Proof:
     auth_revision: int
     scope: str = ""
     expires_ms: int = 0
-    began_ms: int = 0
     is_login: bool = False
     token: bytes = b""
     issued_ms: int = 0

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hmac
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from secrets import token_bytes
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
 SEAL_BYTES: Final = 32
+NONCE_BYTES: Final = 8
 LENGTH_MAX: Final = 1024
 REMEMBERED_MAX: Final = 16_384
 _FORM: Final = re.compile(r"([A-Za-z0-9_-]+)\.([0-9]+)")
@@ -30,6 +32,8 @@ class _Payload(Struct, array_like=True):
     user: str
     revision: int
     issued_ms: int
+    nonce: bytes = b""
+    """Distinguishes the logins of one millisecond, so that a logout ends only one of them."""
 
 
 _decode = msgspec.msgpack.Decoder(_Payload).decode
@@ -60,7 +64,9 @@ class SimpleTokens:
         Returns:
             The token, and the Unix time in ms at which it expires unless it is used.
         """
-        payload = msgspec.msgpack.encode(_Payload(kid, user, revision, now_ms))
+        payload = msgspec.msgpack.encode(
+            _Payload(kid, user, revision, now_ms, token_bytes(NONCE_BYTES))
+        )
         sealed = payload + self._seal(self._secrets()[kid], payload)
         text = urlsafe_b64encode(sealed).rstrip(b"=").decode()
         return f"{text}.{revision}", now_ms + self._ttl_ms
@@ -115,7 +121,6 @@ class SimpleTokens:
             payload.user,
             payload.revision,
             expires_ms=now_ms + self._ttl_ms,
-            began_ms=payload.issued_ms,
             is_login=True,
             token=token_digest(b"simple\0" + sealed[:-SEAL_BYTES]),
             issued_ms=payload.issued_ms,

@@ -5,12 +5,16 @@ from msgspec import Struct, structs
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import holding, records
 from coordinator.domains.topics.consumers.open_batch import OpenBatch, start_batch
-from coordinator.domains.topics.consumers.open_group import DEAD_MAX, TOPICS_PER_TAKE, OpenGroup
+from coordinator.domains.topics.consumers.open_group import DEAD_MAX, OpenGroup
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, Item
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
 from coordinator.state.domain import DomainTxn
 from coordinator_sdk.protocol import consumers
-from coordinator_sdk.protocol.consumers import ConsumerGroupResult, ConsumerGroupSetResult
+from coordinator_sdk.protocol.consumers import (
+    TOPICS_PER_TAKE,
+    ConsumerGroupResult,
+    ConsumerGroupSetResult,
+)
 
 _ITEM_FIELDS = 10
 

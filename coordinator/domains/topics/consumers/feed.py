@@ -24,7 +24,7 @@ from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.offers import offers
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.node.containment import Subject
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import CoordinatorError, Unauthenticated
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, MessagesReady

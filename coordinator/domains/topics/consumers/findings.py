@@ -1,10 +1,11 @@
-"""Find consumer groups that are stalled, fall behind, or have new dead letters."""
+"""Find consumer groups that stall, fall behind, fill their topics, or have new dead letters."""
 
 from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import repeat
+from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coordinator.api.monitoring.domain_events import resolved
@@ -23,6 +24,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import acknowledgements, progress, records, rules
 from coordinator.domains.topics.consumers.totals import FILTERED_PAIR_COST
 from coordinator.state.sessions import records as sessions
+from coordinator.wire import features, systemkey
 
 if TYPE_CHECKING:
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, Item
@@ -31,11 +33,15 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace.records import Events
     from coordinator.state.permissions.rules import Requester
     from coordinator_sdk.protocol.monitoring import ClusterFinding
+    from coordinator_sdk.protocol.topics import Retention
 
 DOMAIN: Final = "consumers"
 STALLED: Final = "consumer_stalled"
 GROWING: Final = "backlog_growing"
 DEAD: Final = "dead_letters"
+FILLING: Final = "backlog_filling"
+FILLING_SHARE: Final = 0.5
+"""A group is reported once it holds this share of a topic's limit or of a quota."""
 BATCHES_MAX: Final = 100
 """Most batches of a group that are examined, the oldest first."""
 NOTICED_MS: Final = 2000
@@ -48,6 +54,8 @@ INTERVAL_MS: Final = 10_000
 INTERVALS: Final = 3
 """A backlog grows if its lowest size has risen across this many intervals."""
 BACKLOG_MIN: Final = 10
+BLOCKING_MS: Final = 60_000
+"""A message in progress is reported after this long if others wait and none is acknowledged."""
 
 
 class _Held(NamedTuple):
@@ -67,12 +75,14 @@ class _Load:
         messages: The number of messages that are unread, in flight, or awaiting redelivery.
         waiting_ms: When the oldest message that could be started now was published; 0 if none.
         held: The messages in progress; of each batch, the one that has been silent longest.
+        longest: The message that has been in progress for the longest time, since its start.
         qualifier: "at least " if some batches may not have been counted; otherwise empty.
     """
 
     messages: int
     waiting_ms: int = 0
     held: list[_Held] = field(default_factory=list)
+    longest: _Held | None = None
     qualifier: str = ""
 
     def add_waiting(self, published_ms: int) -> None:
@@ -122,7 +132,12 @@ class ConsumerScan(ObjectScan):
             self._observations.pop(place, None)
             return []
         load = yield from self._measure(place, group)
-        findings = self._check_progress(place, group, load), self._check_letters(place, group)
+        filling = (yield from self._check_holds(place, group)) if group.hold else None
+        findings = (
+            self._check_progress(place, group, load),
+            self._check_letters(place, group),
+            filling,
+        )
         return [finding for finding in findings if finding is not None]
 
     # ------------------------------------------------------------- measuring
@@ -142,6 +157,9 @@ class ConsumerScan(ObjectScan):
                 item = min(started, key=lambda item: item.renewed_ms or reported_ms)
                 since_ms = item.renewed_ms or max(reported_ms, item.started_ms)
                 load.held.append(_Held(since_ms, batch.lease, item.topic, item.sequence))
+                item = min(started, key=lambda item: item.started_ms)
+                running = _Held(item.started_ms or since_ms, batch.lease, item.topic, item.sequence)
+                load.longest = min(load.longest or running, running)
             if len(started) < len(items):
                 self._add_waiting(load, place, group, next(i for i in items if not i.is_begun))
             yield from repeat(None, 1 + len(items) // 50)
@@ -177,7 +195,7 @@ class ConsumerScan(ObjectScan):
             seen = _Observations(group.created_revision)
         self._follow_overdue(place, group, load, seen)
         is_behind = bool(load.waiting_ms) and now_ms - load.waiting_ms >= NOTICED_MS
-        is_slow = any(now_ms - held.since_ms >= NOTICED_MS for held in load.held)
+        is_slow = load.longest is not None and now_ms - load.longest.since_ms >= NOTICED_MS
         acknowledged_ms = self._acknowledgements.last_ms(*place, group.created_revision)
         is_retrying = bool(group.waiting) and now_ms - acknowledged_ms >= INTERVAL_MS
         if not (is_behind or is_slow or is_retrying or seen.overdue):
@@ -191,7 +209,8 @@ class ConsumerScan(ObjectScan):
             seen.sizes.append((now_ms, load.messages))
         elif load.messages < seen.sizes[-1][1]:
             seen.sizes[-1] = seen.sizes[-1][0], load.messages
-        stall = self._hung(place, group, load, seen) or self._unattended(place, group, load, seen)
+        stall = self._hung(place, group, load, seen) or self._long(place, group, load)
+        stall = stall or self._unattended(place, group, load, seen)
         if stall is not None or not (is_behind or is_retrying):
             return stall
         return self._behind(place, group, load, seen)
@@ -247,6 +266,34 @@ class ConsumerScan(ObjectScan):
             "long, raise `ack_within`. List the messages in flight",
             coordctl("consumer in-flight", *place),
             process_of(self.node, held.session),
+        )
+
+    def _long(self, place: Name, group: ConsumerGroupRecord, load: _Load) -> ClusterFinding | None:
+        """Name a message that its consumer keeps extending, sooner if it blocks a backlog."""
+        if (held := load.longest) is None:
+            return None
+        is_blocking = (
+            load.waiting_ms
+            and not group.is_timed
+            and self._acknowledgements.last_ms(*place, group.created_revision) < held.since_ms
+        )
+        patience_ms = max(group.ack_within_ms, BLOCKING_MS if is_blocking else BACKLOG_AGE_MS)
+        if not self.has_lasted(STALLED, place, held.since_ms, patience_ms + CONFIRMED_MS):
+            return None
+        owner = process_of(self.node, held.session)
+        who = "a process" if owner is None else process(owner.application, owner.host, owner.pid)
+        message = f"message {held.sequence} of topic {held.topic!r}"
+        return self.finding(
+            STALLED,
+            place,
+            held.since_ms,
+            f"Consumer group {_named(place)} may have a hung handler: {who} has held "
+            f"{message if _is_current(group, held.topic) else 'a message'} "
+            f"for {span(self.now_ms - held.since_ms)}",
+            "Find out what that process is waiting for, or restart it. To end such handlers "
+            "automatically, give them a `time_limit`. List the messages in flight",
+            coordctl("consumer in-flight", *place),
+            owner,
         )
 
     def _unattended(
@@ -333,6 +380,53 @@ class ConsumerScan(ObjectScan):
         count = f"{load.qualifier.capitalize()}{load.messages:,}"
         return f"{count} messages are pending, and the oldest has been waiting for {age}"
 
+    # ------------------------------------------------------------- held messages
+
+    def _check_holds(self, place: Name, group: ConsumerGroupRecord) -> Steps[ClusterFinding | None]:
+        view, namespace, machine = self.view, place[0], self.node.machine
+        firsts: dict[str, int] = {}
+        for topic in progress.unread_topics(view, *place, group, group.patterns):
+            if unread := progress.first_unread(view, *place, group, topic):
+                firsts[topic] = topics.sequence_of(unread[0].key)
+            if firsts:
+                yield from repeat(None, FILTERED_PAIR_COST if group.headers else 1)
+        unread_from = firsts.copy()
+        batches = view.scan(*_range("batch", place, group), limit=records.BATCHES_COUNTED)
+        unsettled = group.waiting + sum(len(records.decode_items(each.value)) for each in batches)
+        # A work queue frees what follows its unsettled messages.
+        if not records.is_work_queue(place[1], group):
+            for stored in view.scan(*_range("held", place, group), limit=progress.EXAMINED_MAX)[
+                ::-1
+            ]:
+                firsts[str(systemkey.unpack(stored.key)[-2])] = topics.sequence_of(stored.key)
+        shares, count, size = [(0.0, "")], 0, 0
+        for topic, first in firsts.items():
+            if (record := topics.read_topic(view, namespace, topic)) is not None:
+                if machine.format >= features.SAFE_GROUPS:  # So do others, if those are few.
+                    _, last = topics.bounds(view, namespace, topic, record)
+                    first = max(first, unread_from.get(topic, last + 1) - unsettled)
+                record.first_sequence = max(first, record.first_sequence)
+                held, limits = topics.topic_view(view, namespace, topic, record), record.retention
+                shares.append((_share(held.messages, held.bytes, limits), f"topic {topic!r}"))
+                count += held.messages
+                size += topics.stored_bytes(held.bytes, held.messages, topic)
+        shares.append((size / machine.quota_bytes, "the cluster's quota"))
+        if (account := machine.usage.namespaces.get(namespace)) is not None:
+            share = max(size / account.byte_limit, count / account.object_limit)
+            shares.append((share, "the namespace's quota"))
+        share, what = max(shares)
+        if share < FILLING_SHARE or count < 2:
+            return None
+        return self.finding(
+            FILLING,
+            place,
+            self.now_ms,
+            f"Consumer group {_named(place)} holds unhandled messages that fill "
+            f"{min(share, 1):.0%} of {what}. When that is full, publishing fails",
+            "Start or repair its consumers, or remove an obsolete group. Show its backlog",
+            coordctl("consumer show", *place),
+        )
+
     # ------------------------------------------------------------- dead letters
 
     def _check_letters(self, place: Name, group: ConsumerGroupRecord) -> ClusterFinding | None:
@@ -367,6 +461,10 @@ def _range(kind: str, place: Name, group: ConsumerGroupRecord) -> tuple[bytes, b
     return records.all_of(kind, *place, group.created_revision)
 
 
+def _share(messages: int, size: int, limits: Retention) -> float:
+    return max(messages / (limits.max_messages or inf), size / (limits.max_bytes or inf))
+
+
 def _named(place: Name) -> str:
     return f"{place[1]!r}{in_namespace(place[0])}"
 
@@ -384,10 +482,9 @@ def may_read(requester: Requester, namespace: str, name: str, since_ms: int) -> 
     """
     if requester.rights.may_all("topic:subscribe", namespace, ""):
         return True
-    stored = requester.get(records.key("group", namespace, name))
-    if stored is None:
+    group = records.group_record(requester, namespace, name)
+    if group is None:
         return False
-    group = records.decode_group(stored.value)
     return since_ms >= group.created_ms and all(
         rules.may_read_pattern(requester, namespace, pattern)
         for pattern in (*records.patterns_of(group), *group.former)
@@ -397,5 +494,6 @@ def may_read(requester: Requester, namespace: str, name: str, since_ms: int) -> 
 RESOLUTIONS: Final = {
     STALLED: resolved("consumer group {name} was stalled for {duration}"),
     GROWING: resolved("consumer group {name} was falling behind for {duration}"),
+    FILLING: resolved("consumer group {name} was about to stop publishers for {duration}"),
     DEAD: resolved("consumer group {name} had new dead letters for {duration}"),
 }

@@ -5,7 +5,7 @@ group, and two versions of a program can run side by side.
 
 While a group has several patterns, a timer checks which of them consumers still take from. An
 abandoned one becomes *dormant*: its messages wait for it, but no longer block others with the same
-ordering value. It is removed after a day, and its cursors stay.
+ordering value. Unless the group holds, it is removed after a day, and its cursors stay.
 
 Ordering covers a pattern from the time that its first consumer joins.
 
@@ -98,7 +98,9 @@ def _add(group: OpenGroup, pattern: str) -> GroupPattern:
         displaceable = [each for each in record.patterns if _may_displace(group, each)]
         if not displaceable:
             raise Exhausted(
-                f"pattern: a consumer group has at most {PATTERNS_MAX} patterns", limit="patterns"
+                f"pattern: a consumer group has at most {PATTERNS_MAX} patterns"
+                + ("; remove the obsolete ones with `consumers.set`" if _keeps_all(group) else ""),
+                limit="patterns",
             )
         _remove(group, max(displaceable, key=lambda each: each.absences))
     is_indexed = topics.is_wildcard(pattern) or bool(record.headers)
@@ -110,8 +112,15 @@ def _add(group: OpenGroup, pattern: str) -> GroupPattern:
     return added
 
 
+def _keeps_all(group: OpenGroup) -> bool:
+    """Return whether only a request may remove a pattern, because that releases its messages."""
+    return group.record.hold and group.txn.format >= features.SAFE_GROUPS
+
+
 def _may_displace(group: OpenGroup, pattern: GroupPattern) -> bool:
     """Return whether a pattern is dormant, and holds no messages that the sender may not read."""
+    if _keeps_all(group):
+        return False
     return pattern.is_dormant and (
         not group.record.hold
         or former_messages.is_allowed(group, pattern.pattern, "topic:subscribe")
@@ -153,7 +162,13 @@ def _common_prefix(*patterns: str) -> str:
 def _stop(group: OpenGroup, pattern: GroupPattern) -> None:
     group.record.patterns.remove(pattern)
     group.record.removed_patterns.append(pattern.id)
+    release(group, pattern)
+
+
+def release(group: OpenGroup, pattern: GroupPattern) -> None:
+    """Stop queueing and holding the messages of a pattern."""
     backlog.stop_reading(group, pattern)
+    holding.index_pattern(group.txn, group.namespace, group.name, pattern.pattern, is_held=False)
 
 
 def apply_changes(group: OpenGroup) -> None:
@@ -185,7 +200,7 @@ def count_absences(group: OpenGroup) -> None:
             pattern.has_consumer = False
             if pattern.absences == records.DORMANT_ABSENCES:
                 _inherit_letters(group)
-            elif pattern.absences >= ABSENCES_MAX:
+            elif pattern.absences >= ABSENCES_MAX and not _keeps_all(group):
                 _remove(group, pattern)
         if record.pattern not in (active := records.active_patterns(record)):
             record.pattern = active[-1]

@@ -27,6 +27,7 @@ def start_batch(group: OpenGroup, command: MessageTake, taken: list[Item]) -> li
         item.number = number
     for item in taken[: max(0, command.begin)]:
         item.is_begun, item.started_ms = True, txn.meta.clock_ms
+    group.hold_batch(taken, group.key("batch", txn.revision))
     txn.put(group.key("batch", txn.revision), group.encode(taken), lease=command.session)
     txn.set_timer(group.key("within", txn.revision), group.record.ack_within_ms)
     return [
@@ -103,6 +104,7 @@ class OpenBatch:
         timer_ms = group.record.ack_within_ms
         if extend is not None and txn.format >= features.MESSAGE_TIMEOUTS:
             timer_ms = max(1, timer_ms - self._renew(extend))
+        group.hold_batch(self.items.values(), self.key)
         txn.put(self.key, group.encode(list(self.items.values())), lease=self.session)
         txn.set_timer(self.timer, timer_ms)
 

@@ -6,6 +6,7 @@ A message is settled once it is acknowledged, or has become a dead letter.
 from __future__ import annotations
 
 import zlib
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
     from coordinator_sdk.protocol.kv import KeyValue
 
-TOPICS_PER_TAKE: Final = 100
-"""Most topics that one request scans for new messages."""
 PARKED_MAX: Final = 1000
 """Most messages that may be parked, i.e. wait behind an unsettled one with the same value of the
 ordering header; at that limit the group continues only when one is settled."""
@@ -144,11 +143,29 @@ class OpenGroup:
 
     # ------------------------------------------------------------- holds and order
 
-    def hold(self, item: Item) -> None:
+    def hold(self, item: Item, batch_key: bytes = b"") -> None:
         """Protect a message from retention until it is settled, if the group holds retention."""
         if self.record.hold and not item.is_held and not item.is_kept:
             item.is_held = True
-            self.txn.put(self.key("held", item.topic, item.sequence), b"")
+            self.txn.put(self.key("held", item.topic, item.sequence), batch_key)
+
+    def hold_batch(self, items: Iterable[Item], batch_key: bytes) -> None:
+        """Protect the messages of a batch; before format 10, each was protected when it was taken.
+
+        A topic deletes its messages in order, so the oldest of each topic protects the others. Its
+        marker names the batch, for `HoldingGroup.blocks`. A work queue marks every message.
+        """
+        if not self.record.hold or self.txn.format < features.SAFE_GROUPS:
+            return
+        is_queue, protected = records.is_work_queue(self.name, self.record), set[str]()
+        for item in sorted(items, key=attrgetter("sequence")):
+            if item.topic in protected or item.is_kept:
+                continue
+            message = self.txn.get(topics.message_key(self.namespace, item.topic, item.sequence))
+            self.hold(item, b"" if is_queue or message is None else batch_key)
+            marker = self.txn.get(self.key("held", item.topic, item.sequence))
+            if not is_queue and marker is not None and marker.value == batch_key:
+                protected.add(item.topic)
 
     def claim_order(self, order: str) -> bool:
         """Claim an ordering value; False if an unsettled message has it."""
@@ -236,8 +253,12 @@ class OpenGroup:
         is_dead: bool = False,
         *,
         backs_off: bool = False,
+        is_spared: bool = False,
     ) -> None:
-        """Take back unsettled messages: each is redelivered, or becomes a dead letter."""
+        """Take back unsettled messages: each is redelivered, or becomes a dead letter.
+
+        With ``is_spared``, they are redelivered even if they have no try left.
+        """
         again: list[Item] = []
         for item in items:
             has_failed = item.is_begun
@@ -245,10 +266,10 @@ class OpenGroup:
                 item.tries += 1
                 item.reason = reason
             item.number, item.is_begun, item.started_ms, item.renewed_ms = 0, False, 0, 0
-            if is_dead or item.tries >= self.record.tries:
+            if is_dead or (item.tries >= self.record.tries and not is_spared):
                 self._add_dead_letter(item)
                 continue
-            self.hold(item)  # In case ``hold`` was switched on since it was taken.
+            self.hold(item)
             if backs_off and has_failed and self.record.backoff_ms:
                 self._backing_off.setdefault(self._backoff_ms(item.tries), []).append(item)
             else:
@@ -367,7 +388,7 @@ class OpenGroup:
         size = len(message.value) + len(item.reason) + DEAD_OVERHEAD_BYTES
         # A replayed letter has been counted all along.
         is_over_quota = not item.is_kept and bool(
-            txn.quota_refusal(self.namespace)
+            txn.quota_refusal(self.namespace, writer="consumer" if record.hold else "publisher")
             or txn.quota_refusal(self.namespace, records.DEAD_USAGE_KIND)
         )
         # Letters leave half of the reserve above the quota to the consumers that free space.

@@ -45,7 +45,7 @@ def _trim(txn: DomainTxn, namespace: str, topic: str, percent: int, limit: int) 
     leaving: list[KeyValue] = []
     for message in txn.scan(*model.messages(namespace, topic, record.first_sequence), limit)[:-1]:
         holders = [group for group in groups if group.holds(message)]
-        if not all(group.may_keep(message) for group in holders):
+        if not all(each.may_keep(message) or not each.blocks(record, message) for each in holders):
             break
         leaving.append(message)
         if holders:

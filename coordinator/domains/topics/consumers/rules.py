@@ -45,11 +45,6 @@ if TYPE_CHECKING:
 Group = records.ConsumerGroupRecord | None
 
 
-def _group(requester: Requester, namespace: str, name: str) -> Group:
-    stored = requester.get(records.key("group", namespace, name))
-    return None if stored is None else records.decode_group(stored.value)
-
-
 def _is_hidden(requester: Requester, namespace: str, patterns: list[str]) -> bool:
     """Return whether a requester may not know of a group with these patterns."""
     return not any(
@@ -68,7 +63,7 @@ def _of_group(check: Callable[[Requester, Any, Group], bool]) -> Callable[[Reque
     """Make the check of a request for a group; it raises `NotFound` for a hidden group."""
 
     def allows(requester: Requester, request: Any) -> bool:
-        group = _group(requester, request.namespace, request.name)
+        group = records.group_record(requester, request.namespace, request.name)
         if check(requester, request, group):
             return True
         if (
@@ -105,10 +100,8 @@ def history_start(requester: Requester, namespace: str, name: str) -> int | None
     stored = requester.get(records.key("group", namespace, name))
     if stored is None:
         return None
-    group, may_read = (
-        records.decode_group(stored.value),
-        partial(may_read_pattern, requester, namespace),
-    )
+    group = records.decode_group(stored.value)
+    may_read = partial(may_read_pattern, requester, namespace)
     if not all(map(may_read, records.patterns_of(group))):
         return None
     if all(map(may_read, group.former)):
@@ -147,7 +140,9 @@ def _may_take(requester: Requester, request: Any, group: Group) -> bool:
     if pattern in records.patterns_of(group):
         return _may_subscribe(requester, request, [pattern])
     return _may_subscribe(requester, request, [pattern, *records.active_patterns(group)]) and (
-        not group.hold or _may(requester, "topic:operate", request.namespace, pattern)
+        not group.hold
+        or requester.format >= features.SAFE_GROUPS
+        or _may(requester, "topic:operate", request.namespace, pattern)
     )
 
 
@@ -168,7 +163,7 @@ def _may(requester: Requester, action: str, namespace: str, pattern: str) -> boo
 def _may_set(requester: Requester, request: ConsumerGroupSet, group: Group) -> bool:
     """Return whether a requester may create or change a group.
 
-    Holding retention affects publishers, so to hold more it also needs ``topic:operate``.
+    Before format 10, it also needs ``topic:operate`` to hold more.
     """
     if requester.format >= features.WORK_QUEUES and _is_publishers_hold(requester, request, group):
         return True
@@ -186,6 +181,8 @@ def _may_set(requester: Requester, request: ConsumerGroupSet, group: Group) -> b
         active = known
     if not _may_subscribe(requester, request, own + active):
         return False
+    if requester.format >= features.SAFE_GROUPS:
+        return True
     keeps_others = not own or (request.joins and group is not None and bool(group.patterns))
     held = own + known if keeps_others else own
     if request.hold is None and group is not None and group.hold:
@@ -265,7 +262,8 @@ def _may_remove(requester: Requester, request: Any, group: Group) -> bool:
 
 def is_own(group: records.ConsumerGroupRecord, user: str) -> bool:
     """Return whether a user has created a group, and nobody else has made it hold."""
-    return group.creator == user != "" and (not group.hold or group.held_by == user)
+    is_requested = group.hold and not group.holds_by_default
+    return group.creator == user != "" and (not is_requested or group.held_by == user)
 
 
 def _hide(requester: Requester, request: Any, result: Any) -> None:
@@ -285,7 +283,7 @@ def _redact(requester: Requester, request: Any, info: Any) -> bool:
     """Remove dormant patterns that a requester may not read; False if it may not see the group."""
     namespace = request.namespace
     if not hasattr(info, "pattern"):  # A search result has only a name.
-        group = _group(requester, namespace, info.name)
+        group = records.group_record(requester, namespace, info.name)
         return group is not None and _may_subscribe(
             requester, request, records.active_patterns(group)
         )
@@ -293,7 +291,7 @@ def _redact(requester: Requester, request: Any, info: Any) -> bool:
     readable = [each for each in patterns if may_read_pattern(requester, namespace, each)]
     if readable == patterns:
         return True
-    group = None if request.revision else _group(requester, namespace, info.name)
+    group = None if request.revision else records.group_record(requester, namespace, info.name)
     dormant = [each.pattern for each in group.patterns if each.is_dormant] if group else []
     info.patterns = readable if len(readable) > 1 else []
     return info.pattern in readable and set(patterns) <= {*readable, *dormant}
@@ -324,9 +322,10 @@ REMOVE: Final = Rule(
     _of_group(_may_remove),
 )
 SET: Final = Rule(
-    f"{_ALL_TOPICS}; also `topic:operate` to enable `hold`; if the group has the same name as "
-    "its topic, `topic:publish` alone is enough to enable `hold`",
+    f"{_ALL_TOPICS}; or `topic:publish` to create a work queue",
     _of_group(_may_set),
+    needs_before_10=f"{_ALL_TOPICS}; also `topic:operate` to enable `hold`; if the group has the "
+    "same name as its topic, `topic:publish` alone is enough to enable `hold`",
 )
 COMPLETE: Final = Rule(f"{_OWN_TOPICS}; permission for each write", _of_group(_may_complete))
 

@@ -1,6 +1,7 @@
 """Keeps the messages that may have crashed their consumers apart from each other. Pure.
 
 A message that crashes its consumer soon becomes a *suspect*, and so do those that run beside it.
+Messages that keep failing together, as one batch of the program, are suspects on their last try.
 A session starts its suspects a few seconds apart, and never runs one on its last try beside
 another. So only the guilty one runs out of tries, and no other message ever waits.
 """
@@ -18,6 +19,10 @@ if TYPE_CHECKING:
 
 KIND: Final = "suspects"
 APART_MS: Final = 3000
+LOSSES: Final = 2
+"""The number of `Item.losses` that always makes a suspect."""
+FAILED_TOGETHER: Final = -1
+"""The `Item.losses` of a message that is a suspect only because its batch kept failing."""
 
 _Running = tuple[bytes, int, bool]
 """The key of a suspect's batch, when it was taken, and whether this is its last try."""
@@ -26,7 +31,15 @@ _decode = msgspec.msgpack.Decoder(list[_Running]).decode
 
 def is_suspect(item: records.Item, tries: int) -> bool:
     """Return whether a message may crash its consumer; one loss is usually not its fault."""
-    return item.losses > 1 or (item.losses == 1 and item.tries + 1 >= tries)
+    return item.losses >= LOSSES or (item.losses != 0 and item.tries + 1 >= tries)
+
+
+def losses_of_batch(item: records.Item, tries: int) -> int:
+    """Return the `Item.losses` of a message that is failing together with others.
+
+    Most failures are transient, so a batch is retried whole, at least once however few its tries.
+    """
+    return FAILED_TOGETHER if item.tries and item.tries + 2 >= tries else 0
 
 
 def admit(group: OpenGroup, session: int, is_last_try: bool) -> bool:

@@ -179,6 +179,7 @@ class Selection:
         group, items, record = self._group, self.items, self._group.record
         room, bytes_left = self._command.limit - len(items), self._bytes_left
         headers, ordered_by, hold = record.headers, record.ordered_by, record.hold
+        holds_by_batch = group.txn.format >= features.SAFE_GROUPS
         backlog = Backlog(group, patterns, room)
         for reader, message in backlog:
             if headers and not is_selected(message, headers):
@@ -202,7 +203,7 @@ class Selection:
             if order and not is_free and not group.may_park(order):
                 break  # Any later message could overtake one behind this, so the pattern waits.
             item = Item(reader.topic, reader.advance(), order=order or "")
-            if hold:
+            if hold and not (is_free and is_own and holds_by_batch):
                 group.hold(item)
             if not is_free:
                 group.park(item)

@@ -18,7 +18,7 @@ import msgspec
 
 from coordinator.api.totals.tally import Named, NamedTally
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers import progress, records
 from coordinator.domains.topics.consumers.connected import directory_of
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
 from coordinator.domains.topics.patterns import Patterns
@@ -71,7 +71,6 @@ class ConsumerTally(NamedTally):
     """Counts the messages of consumer groups by state.
 
     Attributes:
-        recounted: How many pairs of group and topic it has recounted.
         lost: How many messages groups have lost since counting began, by reason.
         changed: The places that are to be recounted, in order.
     """
@@ -82,7 +81,6 @@ class ConsumerTally(NamedTally):
     unit = "messages not taken"
 
     def __init__(self) -> None:
-        self.recounted = 0
         self.lost = {"missed": 0, "dropped": 0}
         self.clear()
 
@@ -147,10 +145,6 @@ class ConsumerTally(NamedTally):
         return [(*key, unread) for key, unread in nlargest(count, behind, key=lambda item: item[1])]
 
     # ------------------------------------------------------------- changes
-
-    def add(self, kind: str, record: KeyValue) -> None:
-        """Count a group or a batch."""
-        self.change(kind, None, record)
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count a change of a group or batch; queue a recount for any other change."""
@@ -251,11 +245,13 @@ class ConsumerTally(NamedTally):
         """Recount the topics of one of a group's patterns."""
         after, has_more = "", True
         while has_more and (namespace, name) in self._groups:
-            matching, after = topics.next_topics(self._view, namespace, pattern, after)
-            has_more = bool(after)
+            chunk = next(self._view.chunks(*topics.topics(namespace, pattern, after)), [])
+            has_more = bool(chunk)
             yield
-            for topic, _ in matching:
-                yield from self._recount_steps(namespace, name, topic)
+            for stored in chunk:
+                after = topic = topics.topic_of(stored.key)
+                if topics.matches(pattern, topic):
+                    yield from self._recount_steps(namespace, name, topic)
 
     def _recount_steps(self, namespace: str, name: str, topic: str) -> Iterator[None]:
         """Recount one pair, and yield once per unit of its cost."""
@@ -266,28 +262,17 @@ class ConsumerTally(NamedTally):
 
     def _recount(self, namespace: str, name: str, topic: str) -> None:
         """Count the messages of a topic that a group has not taken."""
-        self.recounted += 1
         group = self._groups.get((namespace, name))
         if group is None:
             return
         view, record = self._view, group.record
-        topic_record = topics.read_topic(view, namespace, topic)
         unread, stamp = 0, b""
-        if (
-            topic_record is not None
-            and not topic_record.is_deleted
-            and any(topics.matches(each, topic) for each in records.active_patterns(record))
-        ):
-            first, unread = records.position(view, namespace, name, record, topic, topic_record)
-            if unread:
-                first = max(first, topic_record.first_sequence)
-                oldest = view.get(topics.message_key(namespace, topic, first))
-                if oldest is None:  # That sequence was skipped after a restore.
-                    oldest = topics.first_message(view, namespace, topic, first)
-                assert oldest is not None, "there are messages"
-                since_ms = topics.decode_head(oldest.value).timestamp_ms
-                place = systemkey.pack(namespace, name, topic)
-                stamp = since_ms.to_bytes(_STAMP_BYTES, "big") + place
+        is_read = any(topics.matches(each, topic) for each in records.active_patterns(record))
+        if is_read and (found := progress.first_unread(view, namespace, name, record, topic)):
+            oldest, unread = found
+            since_ms = topics.decode_head(oldest.value).timestamp_ms
+            place = systemkey.pack(namespace, name, topic)
+            stamp = since_ms.to_bytes(_STAMP_BYTES, "big") + place
         self._set_unread(group, topic, unread, stamp)
         before = group.missed.pop(topic, 0)
         if unread and (missed := records.uncounted_missed(view, namespace, name, record, topic)):

@@ -5,8 +5,8 @@ A group's stored totals cover all of its messages, including those of patterns t
 activity on such topics to a user who may not read them, so that user's totals are counted from the
 group's records instead.
 
-The counting functions are generators. They update the totals in place, and yield after each chunk
-of records so that the caller can let other work run.
+`recount` updates the totals in place, and yields after each chunk of records so that the caller can
+let other work run.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from coordinator.domains.topics.consumers import records, rules
 from coordinator.domains.topics.consumers.open_group import DEAD_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from coordinator.api.reading import View
     from coordinator.state.permissions.rules import Requester
@@ -52,12 +52,31 @@ def recount(
 
     may_read_topic = cache(partial(requester.rights.may, "topic:subscribe", info.namespace))
     chunks_of = partial(_record_chunks, view, info, group.created_revision)
-    yield from _count_in_flight(info, chunks_of("batch"), may_read_topic)
+
+    def readable_messages(record: KeyValue) -> int:
+        return sum(may_read_topic(item.topic) for item in records.decode_items(record.value))
+
+    sessions = set()
+    for chunk in chunks_of("batch"):
+        for batch in chunk:
+            if count := readable_messages(batch):
+                info.under_way += count
+                sessions.add(batch.lease)
+        yield
+    info.members = len(sessions)
     if is_past:
         return
     for kind in records.WAITING_KINDS:
-        yield from _count_waiting(info, chunks_of(kind), may_read_topic)
-    yield from _count_dead_letters(info, chunks_of("dead"), may_read_topic)
+        for chunk in chunks_of(kind):
+            info.waiting += sum(map(readable_messages, chunk))
+            yield
+    for chunk in chunks_of("dead"):
+        for record in chunk:
+            letter = records.decode_dead_head(record.value)
+            if may_read_topic(letter.item.topic):
+                info.dead += 1
+                info.dead_bytes += letter.size
+        yield
 
 
 def _record_chunks(
@@ -70,44 +89,3 @@ def _record_chunks(
         remaining -= len(chunk)
         if remaining <= 0:
             return
-
-
-def _count_in_flight(
-    info: ConsumerGroupInfo, chunks: Iterator[list[KeyValue]], may_read_topic: Callable[[str], bool]
-) -> Iterator[None]:
-    """Count the readable messages in flight, and the consumers that hold them."""
-    sessions = set()
-    for chunk in chunks:
-        for batch in chunk:
-            if count := _readable_messages(batch, may_read_topic):
-                info.under_way += count
-                sessions.add(batch.lease)
-        yield
-    info.members = len(sessions)
-
-
-def _count_waiting(
-    info: ConsumerGroupInfo, chunks: Iterator[list[KeyValue]], may_read_topic: Callable[[str], bool]
-) -> Iterator[None]:
-    """Count the readable messages that wait for delivery."""
-    for chunk in chunks:
-        info.waiting += sum(_readable_messages(record, may_read_topic) for record in chunk)
-        yield
-
-
-def _count_dead_letters(
-    info: ConsumerGroupInfo, chunks: Iterator[list[KeyValue]], may_read_topic: Callable[[str], bool]
-) -> Iterator[None]:
-    """Count the readable dead letters and their bytes."""
-    for chunk in chunks:
-        for record in chunk:
-            letter = records.decode_dead_head(record.value)
-            if may_read_topic(letter.item.topic):
-                info.dead += 1
-                info.dead_bytes += letter.size
-        yield
-
-
-def _readable_messages(record: KeyValue, may_read_topic: Callable[[str], bool]) -> int:
-    """Return how many of a record's messages the requester may read."""
-    return sum(may_read_topic(item.topic) for item in records.decode_items(record.value))

@@ -39,10 +39,6 @@ class PlannedTally(Tally):
         """Reset the count."""
         self.planned = 0
 
-    def add(self, kind: str, record: KeyValue) -> None:
-        """Count a message."""
-        self.planned += 1
-
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count a message that was planned, published or cancelled."""
         self.planned += (after is not None) - (before is not None)

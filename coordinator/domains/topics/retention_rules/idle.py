@@ -59,56 +59,54 @@ class _Progress(Struct, array_like=True):
 _decode = msgspec.msgpack.Decoder(_Progress).decode
 
 
-def _tick_ms(rule: RetentionRule) -> int:
-    return max(rule.max_idle_ms // retention.AGE_TICKS, retention.AGE_TICK_MIN_MS)
-
-
 def start(txn: DomainTxn, namespace: str, rule: RetentionRule) -> None:
     """Start measuring idle time, if the rule limits it and the measurement is not running."""
-    key = model.timer_key(KIND, namespace, rule.pattern)
+    key = model.key_of(KIND, namespace, rule.pattern)
     if rule.max_idle_ms and txn.get(key) is None:
         txn.put(key, model.encode(_Progress([txn.revision])))
-        txn.set_timer(key, _tick_ms(rule))
+        txn.set_timer(key, retention.age_tick_ms(rule.max_idle_ms))
 
 
 def stop(txn: DomainTxn, namespace: str, pattern: str) -> None:
     """Stop measuring idle time for a rule, and end its pass."""
-    txn.delete(model.timer_key(KIND, namespace, pattern))
+    txn.delete(model.key_of(KIND, namespace, pattern))
     cancel_timers(txn, namespace, pattern)
 
 
 def cancel_timers(txn: DomainTxn, namespace: str, pattern: str) -> None:
     """Cancel the timers of a rule."""
     for kind in (KIND, PASS):
-        txn.cancel_timer(model.timer_key(kind, namespace, pattern))
+        txn.cancel_timer(model.key_of(kind, namespace, pattern))
 
 
 def on_return(txn: DomainTxn, namespace: str) -> None:
     """Restart the timers of the rules that a restore has brought back."""
     for pattern, rule in records.read(txn, namespace).items():
         if rule.max_idle_ms:
-            txn.set_timer(model.timer_key(KIND, namespace, pattern), _tick_ms(rule))
+            key = model.key_of(KIND, namespace, pattern)
+            txn.set_timer(key, retention.age_tick_ms(rule.max_idle_ms))
 
 
 def on_timer(txn: DomainTxn, timer: bytes) -> None:
     """Record a tick, or continue a pass."""
     namespace, _, kind, pattern = map(str, systemkey.unpack(timer))
-    key = model.timer_key(KIND, namespace, pattern)
+    key = model.key_of(KIND, namespace, pattern)
     stored, rule = txn.get(key), records.read(txn, namespace).get(pattern)
     if stored is None or rule is None or not txn.scan(*model.topics(namespace, pattern), limit=1):
         stop(txn, namespace, pattern)
         return
     progress = _decode(stored.value)
     if kind == KIND:
-        txn.set_timer(key, _tick_ms(rule))
-        if len(progress.marks) * _tick_ms(rule) >= rule.max_idle_ms:
+        tick_ms = retention.age_tick_ms(rule.max_idle_ms)
+        txn.set_timer(key, tick_ms)
+        if len(progress.marks) * tick_ms >= rule.max_idle_ms:
             progress.cutoff = progress.marks.pop(0)
             progress.after = progress.after or ""
         progress.marks.append(txn.revision)
     if progress.after is not None:
         progress.after = _visit_slice(txn, namespace, pattern, progress.after, progress.cutoff)
     if progress.after is not None:
-        txn.set_timer(model.timer_key(PASS, namespace, pattern), model.SLICE_PAUSE_MS)
+        txn.set_timer(model.key_of(PASS, namespace, pattern), model.SLICE_PAUSE_MS)
     txn.put(key, model.encode(progress))
 
 
@@ -139,7 +137,7 @@ def _visit_slice(
                 if not (_has_planned(txn, namespace, topic) or _is_held(holders, last, is_indexed)):
                     deletion.delete(txn, namespace, topic, record)
         elif not record.is_trimming and is_indexed:
-            txn.cancel_timer(model.timer_key("forget", namespace, topic))
+            txn.cancel_timer(model.key_of("forget", namespace, topic))
             deletion.forget(txn, namespace, topic, record)
             visits += groups
         visits += 1

@@ -21,9 +21,10 @@ from coordinator_sdk.protocol.topics import (
 
 if TYPE_CHECKING:
     from coordinator.api.reading import View
+    from coordinator.state.domain import Records
 
 
-def with_rule(view: model.TopicRecords, info: TopicInfo) -> TopicInfo:
+def with_rule(view: Records, info: TopicInfo) -> TopicInfo:
     """Add the rule that applies to the view of a topic."""
     if (rule := records.rule_for(view, info.namespace, info.topic)) is not None:
         info.rule = rule.pattern

@@ -21,7 +21,7 @@ from coordinator_sdk.protocol.topics import RetentionRule
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.state.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn, Records
 
 KIND: Final = "rules"
 _WILDCARD_RANKS: Final = {"*": 1, ">": 2}
@@ -35,7 +35,7 @@ def key(namespace: str) -> bytes:
     return systemkey.pack(namespace, model.DOMAIN, KIND, "")
 
 
-def read(records: model.TopicRecords, namespace: str) -> dict[str, RetentionRule]:
+def read(records: Records, namespace: str) -> dict[str, RetentionRule]:
     """Return the rules of a namespace by pattern, in order of precedence."""
     stored = records.get(key(namespace))
     return {} if stored is None else {rule.pattern: rule for rule in _decode(stored.value)}
@@ -53,7 +53,7 @@ def _precedence(rule: RetentionRule) -> list[tuple[int, str]]:
     return [(_WILDCARD_RANKS.get(token, 0), token) for token in rule.pattern.split(".")]
 
 
-def rule_for(records: model.TopicRecords, namespace: str, topic: str) -> RetentionRule | None:
+def rule_for(records: Records, namespace: str, topic: str) -> RetentionRule | None:
     """Return the rule that applies to a topic, if any. The caller must not change it."""
     stored = records.get(key(namespace))
     if stored is None:

@@ -18,7 +18,7 @@ from coordinator_sdk.protocol.signals import SignalBatch, SignalsLost, TopicSign
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.domains.topics.fanout import Outlet
+    from coordinator.api.connection import Connection
 
 BATCH_SIGNALS_MAX = 500
 """Most signals in one item."""
@@ -47,7 +47,7 @@ class SignalListener:
     __slots__ = ("_budget", "_is_deferred", "_listeners", "id", "lost", "outlet", "pattern")
 
     def __init__(
-        self, listeners: Listeners, outlet: Outlet, id: int, pattern: str, credit: int
+        self, listeners: Listeners, outlet: Connection, id: int, pattern: str, credit: int
     ) -> None:
         self.outlet = outlet
         self.id = id
@@ -127,7 +127,7 @@ class Listeners:
         self._routes: dict[str, list[_ListenerAudience]] = {}
         self._pending: list[_ListenerAudience] = []
 
-    def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> SignalListener:
+    def add(self, outlet: Connection, id: int, pattern: str, credit: int = 0) -> SignalListener:
         """Add a stream of a connection as a listener."""
         audience = self._audiences.get(pattern)
         if audience is None:
@@ -181,7 +181,7 @@ class Listeners:
             self._send(audience, batch)
 
     def _send(self, audience: _ListenerAudience, batch: list[TopicSignal]) -> None:
-        groups: dict[tuple[Outlet, int], list[SignalListener]] = {}
+        groups: dict[tuple[Connection, int], list[SignalListener]] = {}
         for listener in list(audience.members):
             room = listener.take(len(batch))
             self.lost += len(batch) - room

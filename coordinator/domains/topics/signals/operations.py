@@ -6,12 +6,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.checks import check_between
-from coordinator.api.login.authentication import address_of
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator.domains.topics.patterns import check_pattern
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.domains.topics.signals.exchange import exchange_of
+from coordinator.domains.topics.signals.requests import WaitingCaller
 from coordinator.domains.topics.signals.servers import ServingStream
 from coordinator_sdk.errors import (
     AnswerFailed,
@@ -22,7 +22,6 @@ from coordinator_sdk.errors import (
 )
 from coordinator_sdk.protocol.signals import (
     SignalSend,
-    TopicAnswer,
     TopicDrain,
     TopicListen,
     TopicReply,
@@ -50,28 +49,6 @@ def _check_request(request: TopicRequest) -> None:
     check_between("timeout_ms", request.timeout_ms, 1, TIMEOUT_MS_MAX)
 
 
-class _WaitingCaller:
-    """A client that waits for an answer, without counting towards its requests in flight."""
-
-    def __init__(self, connection: Connection, id: int) -> None:
-        caller = connection.caller
-        self.name = caller.actor or address_of(caller.origin)
-        self._connection = connection
-        self._id = id
-        connection.suspend_request(id)  # The client that answers decides how long it takes.
-
-    def answer(self, answer: TopicAnswer) -> None:
-        """Answer the client."""
-        connection = self._connection
-        connection.resume_request()
-        connection.answer(self._id, connection.node.keyspace.revision, answer)
-
-    def fail(self, error: CoordinatorError) -> None:
-        """Fail the client's request."""
-        self._connection.resume_request()
-        self._connection.fail(self._id, error)
-
-
 def _serve_signal(connection: Connection, id: int, request: SignalSend) -> None:
     exchange_of(connection.node).signal(request)
     connection.answer(id, connection.node.keyspace.revision, None)
@@ -83,7 +60,7 @@ def _serve_listen(connection: Connection, id: int, request: TopicListen) -> None
 
 
 def _serve_request(connection: Connection, id: int, request: TopicRequest) -> None:
-    caller = _WaitingCaller(connection, id)
+    caller = WaitingCaller(connection, id)
     try:
         exchange_of(connection.node).requests.ask(caller, request)
     except CoordinatorError as error:

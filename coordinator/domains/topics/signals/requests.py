@@ -11,12 +11,14 @@ after 30 s without access to the log. Requests whose callers have timed out are 
 
 from __future__ import annotations
 
+from asyncio import TimerHandle
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
+from coordinator.api.login.authentication import address_of
 from coordinator.domains.topics.signals.between_members import Answered, PassedRequest
-from coordinator.domains.topics.signals.servers import SILENT_SECONDS, RequestTimer
+from coordinator.domains.topics.signals.servers import SILENT_SECONDS
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
@@ -32,6 +34,8 @@ from coordinator_sdk.protocol.signals import TopicAnswer, TopicQuestion, TopicRe
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from coordinator.api.connection import Connection
+    from coordinator.domains.topics.signals.exchange import Exchange
     from coordinator.domains.topics.signals.servers import Servers, ServingStream
 
 OPEN_BYTES_MAX: Final = 256 << 20
@@ -45,31 +49,26 @@ DECLINED_SECONDS: Final = 1.0
 DECLINED_MAX: Final = 10_000
 
 
-class Asker(Protocol):
-    """The caller of a request, which waits for the answer."""
+class WaitingCaller:
+    """A client that waits for an answer, without counting towards its requests in flight."""
 
-    @property
-    def name(self) -> str:
-        """The name under which its share of the memory is counted."""
+    def __init__(self, connection: Connection, id: int) -> None:
+        caller = connection.caller
+        self.name = caller.actor or address_of(caller.origin)
+        self._connection = connection
+        self._id = id
+        connection.suspend_request(id)  # The client that answers decides how long it takes.
 
     def answer(self, answer: TopicAnswer) -> None:
-        """Receive the answer."""
+        """Answer the client."""
+        connection = self._connection
+        connection.resume_request()
+        connection.answer(self._id, connection.node.keyspace.revision, answer)
 
     def fail(self, error: CoordinatorError) -> None:
-        """Receive the error that ends the request."""
-
-
-class Others(Protocol):
-    """The other members, as targets of requests."""
-
-    def present(self) -> list[int]:
-        """Return the members that can be asked now."""
-
-    def is_any_out_of_reach(self) -> bool:
-        """Return whether a member that cannot be asked may be running, and so may have servers."""
-
-    def ask(self, member: int, request: PassedRequest) -> bool:
-        """Forward a request to a member; False if it can't be sent."""
+        """Fail the client's request."""
+        self._connection.resume_request()
+        self._connection.fail(self._id, error)
 
 
 @dataclass(slots=True)
@@ -83,11 +82,11 @@ class _OpenRequest:
         is_unsent: Whether the link to some member could not carry it.
     """
 
-    caller: Asker
+    caller: WaitingCaller
     request: TopicRequest
     size: int
     deadline: float
-    timer: RequestTimer
+    timer: TimerHandle
     at: int = 0
     tried: set[int] = field(default_factory=set)
     is_busy: bool = False
@@ -100,7 +99,7 @@ class Requests:
     Args:
         own: The id of this member.
         servers: Returns this member's servers in a namespace; None if there are none.
-        others: The other members.
+        others: Reaches the other members.
         now: The event loop's clock.
         call_later: The event loop's timers.
         draw: Returns a random number that can't be guessed.
@@ -113,10 +112,10 @@ class Requests:
         self,
         own: int,
         servers: Callable[[str], Servers | None],
-        others: Others,
+        others: Exchange,
         *,
         now: Callable[[], float],
-        call_later: Callable[..., RequestTimer],
+        call_later: Callable[..., TimerHandle],
         draw: Callable[[], int],
     ) -> None:
         self.outcomes: Counter[str] = Counter()
@@ -137,7 +136,7 @@ class Requests:
     def __len__(self) -> int:
         return len(self._open)
 
-    def ask(self, caller: Asker, request: TopicRequest) -> None:
+    def ask(self, caller: WaitingCaller, request: TopicRequest) -> None:
         """Send a request to a server; its caller gets an answer or an error in any case.
 
         Raises:

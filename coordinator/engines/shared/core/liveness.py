@@ -47,6 +47,22 @@ class ReplicaLiveness:
         """A clock that runs only while batches arrive."""
         self._wrote_ms: dict[int, int] = {}
         """When each replica last wrote, by that clock."""
+        self._failed_at_ms: int | None = None
+        """Since when this replica's appends fail, by that clock; None if they do not."""
+
+    @property
+    def has_failed_append(self) -> bool:
+        """Whether this replica has written nothing since an append failed."""
+        return self._failed_at_ms is not None
+
+    @property
+    def shut_out_ms(self) -> int:
+        """How long this replica's appends have failed, while those of others have succeeded."""
+        return 0 if self._failed_at_ms is None else self._log_ms - self._failed_at_ms
+
+    def note_append(self, *, has_failed: bool) -> None:
+        """Record whether an append of this replica has reached the log."""
+        self._failed_at_ms = self._log_ms - self.shut_out_ms if has_failed else None
 
     def observe(self, member: int, now_ms: int, *, is_leaving: bool) -> None:
         """Record that a replica has written a batch."""
@@ -57,6 +73,8 @@ class ReplicaLiveness:
         else:
             self._left.pop(member, None)
         self._wrote_ms[member] = self._log_ms
+        if member == self._member:  # An append that timed out may still have been written.
+            self.note_append(has_failed=False)
 
     def resume(self, now_ms: int) -> None:
         """Count silence from now on, because batches are not observed while catching up."""

@@ -47,7 +47,7 @@ from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.replica.effects import Effects, Proposal, superseded
 from coordinator.state.machine import membership
 from coordinator.wire import features
-from coordinator.wire.command import ReplicasChange, TimerFire
+from coordinator.wire.command import LOWEST, ReplicasChange, TimerFire
 from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import ConfState, Entry, EntryType
 from coordinator_sdk.errors import InvalidRequest, OutcomeUnknown
@@ -142,7 +142,8 @@ class SharedOrder:
         self._wrote_ms = -BEAT_MS
         self._is_beat_due = self._is_goodbye_due = self._is_leaving = self._has_sent_hello = False
         self._claimed_term = 0
-        """The term whose duties this replica wants to take over; 0 for none."""
+        """The term whose duties this replica wants to take over or pass on; 0 for none."""
+        self._claimed_for = member
         self._replicas_checked_ms = 0
 
     def attach(self, replica: Replica) -> None:
@@ -208,10 +209,19 @@ class SharedOrder:
             if self.is_on_duty:
                 batch.duty_replica = self.liveness.successor()
         elif self._claimed_term == self._validator.place.term:
-            batch.duty_replica = self._member
+            batch.duty_replica = self._claimed_for
         self._is_beat_due = self._is_goodbye_due = False
         self._claimed_term = 0
         return self._outgoing.make(batch, self._validator.place, self._timeline)
+
+    def note_durability(self, timeline: int, is_synchronous: bool) -> None:
+        """Report whether the commits on a timeline are synchronous.
+
+        A failover counts as harmless only if commits were synchronous, and this process outlives
+        it. A replica that finds a batch missing stops, and knows nothing of this after a restart.
+        """
+        if timeline == self._replica.machine.timeline:
+            self._outgoing.whole_timeline = timeline if is_synchronous else 0
 
     def note_timeline(self, timeline: int) -> None:
         """Report the timeline on which a query found the end of the log, before its `answer`."""
@@ -237,6 +247,7 @@ class SharedOrder:
             self._timeline = answer.timeline
             self._is_beat_due = True  # The refused batch may have been a hello or a heartbeat.
             self._is_goodbye_due = self._is_leaving
+        self.liveness.note_append(has_failed=isinstance(answer, LogUnreachable))
         logged = self._appending.answer(request, answer)
         if logged is not None and logged.position == self._validator.next_position:
             self.take([logged])  # This batch is the next one, so skip reading it back.
@@ -423,7 +434,10 @@ class SharedOrder:
             self._end_query.ask(now_ms)
         if not self._is_caught_up or self._is_leaving:
             return
-        beat_ms = DUTY_BEAT_MS if self.is_on_duty or self.is_full else BEAT_MS
+        if self._replica.machine.format < LOWEST:
+            self._clock.start_leading(now_ms)  # Clients cannot renew their leases here yet.
+        is_probing = self.is_full or self.liveness.has_failed_append
+        beat_ms = DUTY_BEAT_MS if self.is_on_duty or is_probing else BEAT_MS
         if now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(now_ms):
             # A replica that can write but not read must fall silent, so that another takes over.
             self._is_beat_due |= self.is_connected
@@ -435,7 +449,11 @@ class SharedOrder:
             is_own = place.duty_replica == self._member  # Held by an earlier process with this id.
             grace_ms = self._jitter_ms + self._end_query.lag_ms(now_ms)
             if is_own or self.liveness.is_duty_vacant(place.duty_replica, now_ms, grace_ms):
-                self._claimed_term = place.term
+                self.assign_duties(self._member)
+
+    def assign_duties(self, member: int) -> None:
+        """Put a replica on duty with the next batch, unless another term has begun by then."""
+        self._claimed_term, self._claimed_for = self._validator.place.term, member
 
     def _update_replicas(self, now_ms: int) -> None:
         """Periodically propose the replicas that have joined or left."""

@@ -150,6 +150,10 @@ class SharedLog(Protocol):
     def timeline(self) -> int:
         """The log's timeline when `end` last returned; see `Appended.timeline`."""
 
+    @property
+    def is_synchronous(self) -> bool:
+        """Whether a commit waits until a server that can take over has it."""
+
     async def has_failed_over(self, timeline: int) -> bool:
         """Return whether the log has moved on from a timeline; see `Appended.timeline`."""
 

@@ -17,11 +17,9 @@ class GetEnd(Struct, frozen=True):
     """A request to call `SharedLog.end`.
 
     Attributes:
-        number: Sequence number of the query.
         read: How far the log had been read when the query was sent.
     """
 
-    number: int
     read: int
 
 
@@ -32,7 +30,6 @@ class EndQuery:
     """
 
     def __init__(self) -> None:
-        self._count = 0
         self._in_flight: GetEnd | None = None
         self._end: int | None = None
         self._after_ms = 0
@@ -58,8 +55,7 @@ class EndQuery:
     def request(self, read: int) -> GetEnd:
         """Return the query to send now."""
         self.is_due = False
-        self._count += 1
-        self._in_flight = GetEnd(self._count, read)
+        self._in_flight = GetEnd(read)
         return self._in_flight
 
     def answer(self, query: GetEnd, answer: int | LogError, now_ms: int) -> bool:

@@ -21,26 +21,22 @@ class FrameBacklog:
 
     Attributes:
         streams: The number of waiting frames of each stream that has some.
+        size: The bytes that the waiting frames count as.
     """
 
-    __slots__ = ("_bytes", "_frames", "_renewal_counts", "_renewals", "streams")
+    __slots__ = ("_frames", "_renewal_counts", "_renewals", "size", "streams")
 
     def __init__(self) -> None:
         self.streams: dict[int, int] = {}
         self._frames: deque[Frame] = deque()
         self._renewals: deque[Frame] = deque()
         self._renewal_counts: dict[int, int] = {}
-        self._bytes = 0
-
-    @property
-    def size(self) -> int:
-        """The bytes that the waiting frames count as."""
-        return self._bytes
+        self.size = 0
 
     @property
     def is_full(self) -> bool:
         """Whether so many bytes wait that no more should be read."""
-        return self._bytes >= READ_AHEAD_BYTES
+        return self.size >= READ_AHEAD_BYTES
 
     @property
     def has_renewals(self) -> bool:
@@ -50,15 +46,14 @@ class FrameBacklog:
     def add(self, frame: Frame, *, is_renewal: bool) -> None:
         """Append a frame; a renewal overtakes those of other streams."""
         _, _, stream, payload = frame
-        if is_renewal and (count := self.streams.get(stream, 0)) == self._renewal_counts.get(
-            stream, 0
-        ):
+        count = self.streams.get(stream, 0)
+        if is_renewal and count == self._renewal_counts.get(stream, 0):
             self._renewals.append(frame)
             self._renewal_counts[stream] = count + 1
         else:
             self._frames.append(frame)
-        self._bytes += FRAME_BYTES + len(payload)
-        self.streams[stream] = self.streams.get(stream, 0) + 1
+        self.size += FRAME_BYTES + len(payload)
+        self.streams[stream] = count + 1
 
     def take(self) -> Frame:
         """Remove and return the first frame."""
@@ -66,7 +61,7 @@ class FrameBacklog:
         _, _, stream, payload = frame = queue.popleft()
         if queue is self._renewals and (left := self._renewal_counts.pop(stream) - 1):
             self._renewal_counts[stream] = left
-        self._bytes -= FRAME_BYTES + len(payload)
+        self.size -= FRAME_BYTES + len(payload)
         if left := self.streams.pop(stream) - 1:
             self.streams[stream] = left
         return frame
@@ -77,4 +72,4 @@ class FrameBacklog:
         self._frames.clear()
         self._renewals.clear()
         self._renewal_counts.clear()
-        self._bytes = 0
+        self.size = 0

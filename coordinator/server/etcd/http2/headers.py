@@ -93,8 +93,6 @@ class RequestHeadDecoder:
     def __init__(self, list_bytes_max: int) -> None:
         self._decoder = HpackDecoder(list_bytes_max)
         self._cached_heads: dict[bytes, RequestHead] = {}
-        self._changes = 0
-        self._is_table_unchanged = False
 
     def read(self, block: bytes) -> RequestHead:
         """Decode and check the headers of a request.
@@ -106,10 +104,11 @@ class RequestHeadDecoder:
         cached_head = self._cached_heads.get(block)
         if cached_head is not None:
             return cached_head
+        changes = self._decoder.changes
         head = request_head(self.decode(block))
         # A cache hit skips decoding, so only blocks that leave the HPACK table alone are cached.
         if (
-            self._is_table_unchanged
+            self._decoder.changes == changes
             and len(block) <= CACHED_BLOCK_BYTES_MAX
             and len(self._cached_heads) < CACHED_BLOCKS_MAX
         ):
@@ -122,12 +121,10 @@ class RequestHeadDecoder:
         Raises:
             ConnectionBroken: As for `read`.
         """
+        changes = self._decoder.changes
         decoded = self._decoder.decode(block)
-        self._is_table_unchanged = self._decoder.changes == self._changes
-        if not self._is_table_unchanged:
-            self._changes = self._decoder.changes
-            if self._cached_heads:
-                self._cached_heads.clear()
+        if self._decoder.changes != changes:
+            self._cached_heads.clear()
         return decoded
 
 
@@ -154,13 +151,3 @@ def request_head(headers: list[HeaderField]) -> RequestHead:
     if not pseudo.get(b":path") or b":method" not in pseudo or b":scheme" not in pseudo:
         raise StreamBroken(H2Error.PROTOCOL_ERROR, "method, scheme and path are required")
     return RequestHead(pseudo[b":method"], pseudo[b":path"], fields)
-
-
-def check_trailers(headers: list[HeaderField]) -> None:
-    """Check the trailers of a request, which are then ignored.
-
-    Raises:
-        StreamBroken: They are malformed.
-    """
-    if any(header.kind in (PSEUDO, BAD) for header in headers):
-        raise StreamBroken(H2Error.PROTOCOL_ERROR, "trailers are malformed")

@@ -10,7 +10,8 @@ from coordinator.server.etcd.errors import etcd_error
 from coordinator.server.etcd.messages import translate
 from coordinator.server.etcd.services.range_streams import stream_range
 from coordinator.server.etcd.services.service import EtcdService
-from coordinator.state.keyspace import check, only_reads
+from coordinator.state.keyspace import check
+from coordinator.state.keyspace.execute import only_reads
 from coordinator.state.machine.commands import is_large
 from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.protocol.kv import (

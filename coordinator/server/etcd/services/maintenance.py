@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
     from coordinator.net.grpc.classes import Message
     from coordinator.node.node import Node
     from coordinator.server.etcd.calls import Call
-    from coordinator_sdk.errors import CoordinatorError
 
 _GET, _ACTIVATE, _DEACTIVATE = 0, 1, 2
 _ALARMS: Final = {"NOSPACE": 1, "CORRUPT": 2}
@@ -79,13 +79,10 @@ class MaintenanceService(EtcdService):
         if m.action == _GET:
             # Needs no permission, as with etcd: /health reports the same.
 
-            def ready(error: CoordinatorError | None) -> None:
-                if error is not None:
-                    call.fail(0, error)
-                else:
-                    self._reply_alarms(call, m, raised_alarms(self.node))
+            def reply() -> None:
+                self._reply_alarms(call, m, raised_alarms(self.node))
 
-            self.node.read(ready)
+            self.node.read(partial(call.after_read, 0, reply))
             return
         if m.action not in (_ACTIVATE, _DEACTIVATE) or m.alarm not in _ALARM_NAMES:
             self._reply_alarms(call, m, [])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.net.grpc.classes import encoded
@@ -10,7 +11,7 @@ from coordinator.server.etcd.calls import Served
 from coordinator.server.etcd.errors import etcd_error
 from coordinator.server.etcd.services.service import EtcdService
 from coordinator.wire.etcd_texts import BAD_URLS
-from coordinator_sdk.errors import CoordinatorError, InvalidRequest
+from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.cluster import (
     MemberAdd,
     MemberChangeResult,
@@ -61,16 +62,13 @@ class MemberService(EtcdService):
         return self.operation(name, checked, encode)
 
     def _list(self, call: Call, m: Message) -> None:
-        def ready(error: CoordinatorError | None) -> None:
-            if error is not None:
-                call.fail(0, error)
-            else:
-                answer = self.method("MemberList").response()
-                call.reply(self._encode(answer, self.node.members()))
+        def reply() -> None:
+            answer = self.method("MemberList").response()
+            call.reply(self._encode(answer, self.node.members()))
 
         # Needs no permission, as with etcd. etcd 3.4 lists the member's local view; newer clients
         # may ask for a linearizable read.
-        self.node.read(ready, serializable=not m.linearizable)
+        self.node.read(partial(call.after_read, 0, reply), serializable=not m.linearizable)
 
     def _encode(self, answer: Message, members: list[MemberInfo]) -> bytes:
         for member in members:

@@ -30,9 +30,9 @@ from heapq import nsmallest
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.machine import quota_commands
 from coordinator.state.machine.namespaces import records, teams
 from coordinator.state.machine.namespaces.records import Removal
-from coordinator.state.quotas import commands as quotas
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotApplied, NotHeld
 from coordinator_sdk.protocol.kv import prefix_end
@@ -244,5 +244,5 @@ def _remove_quotas(txn: EntryTxn, namespace: str) -> bool:
     ]
     requests.append(QuotaRemove(namespace))
     for request in requests[:SLICE_MAX]:
-        quotas.apply_remove(txn, request)
+        quota_commands.apply_remove(txn, request)
     return len(requests) > SLICE_MAX

@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.state.keyspace.records import USER
+from coordinator.state.machine import quota_commands
 from coordinator.state.machine.namespaces import records
 from coordinator.state.machine.namespaces.moved_permissions import moved_permissions
 from coordinator.state.machine.namespaces.records import Team
 from coordinator.state.machine.namespaces.roles import ROLES
 from coordinator.state.permissions.records import PERMISSIONS_MAX, ROLES_MAX
-from coordinator.state.quotas import commands as quotas
 from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted
 from coordinator_sdk.protocol.kv import prefix_end
 from coordinator_sdk.protocol.namespaces import (
@@ -77,7 +77,7 @@ def apply_quota_remove(txn: EntryTxn, command: QuotaRemove) -> QuotaResult:
             "must count in its usage: set the limits of the prefix to 0 instead",
             prefix=team.prefix,
         )
-    return quotas.apply_remove(txn, command)
+    return quota_commands.apply_remove(txn, command)
 
 
 def _check_roles(auth: AuthStore, namespace: str, team: Team, former: Team | None) -> None:

@@ -7,7 +7,7 @@ Adding or removing a prefix quota delays other writes while the keys under the p
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from coordinator.state.quotas import records
 from coordinator.state.quotas.records import NAMESPACE, PREFIX, QuotaRecord
@@ -15,28 +15,10 @@ from coordinator_sdk.errors import Exhausted, InvalidRequest
 from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove, QuotaResult
 
 if TYPE_CHECKING:
-    from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator.state.domain import DomainTxn
 
 QUOTAS_MAX: Final = 4096
 """The most quotas of namespaces, and the most of prefixes."""
-
-
-class QuotaTxn(Protocol):
-    """The part of an entry's transaction that these commands need."""
-
-    revision: int
-
-    def get(self, key: bytes) -> KeyValue | None:
-        """Read one system record."""
-
-    def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
-        """Write one system record."""
-
-    def delete(self, key: bytes) -> KeyValue | None:
-        """Delete one system record."""
-
-    def count(self, start: bytes, end: bytes, limit: int = 1000) -> int:
-        """Count system records, up to ``limit``."""
 
 
 def subject_of(command: QuotaPut | QuotaRemove) -> tuple[str, str]:
@@ -52,7 +34,7 @@ def subject_of(command: QuotaPut | QuotaRemove) -> tuple[str, str]:
     return (PREFIX, command.prefix) if command.prefix else (NAMESPACE, command.namespace)
 
 
-def apply_put(txn: QuotaTxn, command: QuotaPut) -> QuotaResult:
+def apply_put(txn: DomainTxn, command: QuotaPut) -> QuotaResult:
     """Create a quota, or change what the request names.
 
     Raises:
@@ -75,7 +57,7 @@ def apply_put(txn: QuotaTxn, command: QuotaPut) -> QuotaResult:
     return QuotaResult(txn.revision)
 
 
-def apply_remove(txn: QuotaTxn, command: QuotaRemove) -> QuotaResult:
+def apply_remove(txn: DomainTxn, command: QuotaRemove) -> QuotaResult:
     """Remove a quota, if there is one."""
     if txn.delete(records.key(*subject_of(command))) is None:
         return QuotaResult(txn.revision - 1, changed=False)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import os
 import pwd
 import secrets
@@ -10,15 +9,18 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.cli import terminal
+from coordinator.cli import prompt, terminal
 from coordinator.cli.errors import CommandError
 from coordinator.cli.values import seconds
 from coordinator_sdk.errors import InvalidRequest
 
 if TYPE_CHECKING:
+    import argparse
+
     from coordinator.storage.root_reset_files import ResetRequest
 
 POLL_SECONDS: Final = 0.05
+TIMEOUT_SECONDS: Final = 30.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,14 +31,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help="the data directory of a running member",
     )
+    prompt.add_interactive(parser)
     parser.add_argument(
-        "--interactive",
-        action=argparse.BooleanOptionalAction,
-        default=True,
-        help="prompt for the password twice; if disabled, read the password from standard input",
-    )
-    parser.add_argument(
-        "--timeout", type=seconds, default=30.0, help="how long to wait for the member"
+        "--timeout", type=seconds, default=TIMEOUT_SECONDS, help="how long to wait for the member"
     )
 
 
@@ -47,14 +44,13 @@ def run(arguments: argparse.Namespace) -> int:
         The exit status.
     """
     from coordinator.api.login.credentials import passwords
-    from coordinator.cli.access.user import new_password
     from coordinator.storage import root_reset_files as files
 
     folder = Path(arguments.data_dir)
     try:
         if files.STATE not in os.listdir(folder):
             raise CommandError(f"--data-dir {folder}: not a member's data directory")
-        password = new_password("root", arguments.interactive)
+        password = prompt.new_password("root", arguments.interactive)
         passwords.check_password(password)
         salt = secrets.token_bytes(passwords.SALT_BYTES)
         reset(folder, passwords.hash_password(password, salt), arguments.timeout)
@@ -65,8 +61,10 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def reset(folder: Path, password_hash: str, timeout: float) -> None:
+def reset(folder: Path, password_hash: str, timeout: float, init_cluster: str = "") -> None:
     """Have the member that runs in a data directory change root's password, and wait for it.
+
+    With ``init_cluster``, the member of that cluster also creates root and enables authentication.
 
     Raises:
         CommandError: The member refused, or did not answer in time.
@@ -76,7 +74,9 @@ def reset(folder: Path, password_hash: str, timeout: float) -> None:
 
     deadline = time.monotonic() + timeout
     expires_ms = round((time.time() + timeout) * 1000)
-    request = files.ResetRequest(secrets.token_hex(16), password_hash, expires_ms, _own_name())
+    request = files.ResetRequest(
+        secrets.token_hex(16), password_hash, expires_ms, _own_name(), init_cluster
+    )
     while True:
         with files.try_lock(folder) as is_locked:
             if is_locked:
@@ -100,7 +100,7 @@ def _ask_member(folder: Path, request: ResetRequest, deadline: float, timeout: f
     if result is None and is_withdrawn:
         raise CommandError(
             f"no member accepted the request within {timeout:g} s, so the password is unchanged: "
-            f"start the member of {folder}, with release 0.6.0 or later, "
+            f"start the member of {folder}, "
             "and run this command as the member's user"
         )
     if result is None:
