@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { RapiDocElement } from "rapidoc";
 
-  import { CSRF_HEADER } from "../lib/login";
+  import { loginHeader } from "../lib/login";
   import { Attempt } from "../state/attempt.svelte";
   import { look, nextTheme } from "../state/theme.svelte";
   import { identity } from "./identity.svelte";
@@ -26,9 +26,8 @@
   }
 
   function complete(element: HTMLElement): void {
-    // The cookie alone is not enough for a request that changes something.
     (element as RapiDocElement).addEventListener("before-try", ({ detail }) => {
-      for (const [name, value] of Object.entries(CSRF_HEADER)) detail.request.headers.set(name, value);
+      for (const [name, value] of Object.entries(loginHeader())) detail.request.headers.set(name, value);
     });
     // RapiDoc's filter waits for Enter; make it filter as the user types.
     element.addEventListener("input", (event) => {
@@ -51,7 +50,8 @@
   <div class="who" role="status">
     {#if identity.user}
       Requests are sent as <strong>{identity.user}</strong>
-      <button type="button" onclick={() => identity.logout()}>Log out</button>
+      {#if attempt.problem}<span class="bad" role="alert">The logout failed: {attempt.problem}</span>{/if}
+      <button type="button" onclick={() => attempt.run(() => identity.logout())}>Log out</button>
     {:else if identity.isOn}
       <form onsubmit={submit} aria-label="Log in">
         {#if attempt.problem}<span class="bad" role="alert">{attempt.problem}</span>{/if}
@@ -108,27 +108,6 @@
   .operations {
     flex: 1;
     min-height: 0;
-  }
-
-  .brand {
-    display: flex;
-    align-items: center;
-    gap: 8px;
-    color: var(--accent);
-    font-weight: 600;
-    text-decoration: none;
-  }
-
-  a {
-    color: var(--accent);
-  }
-
-  .dim {
-    color: var(--fg-2);
-  }
-
-  .bad {
-    color: var(--bad);
   }
 
   .who {

@@ -3,6 +3,7 @@ import { mount } from "svelte";
 
 import "../style/fonts.css";
 import "../style/tokens.css";
+import "../style/common.css";
 import "./explorer.css";
 import { applyTheme } from "../state/theme.svelte";
 import Explorer from "./Explorer.svelte";

@@ -105,7 +105,7 @@ export type KeyRange = Encoded<{ key: Bytes }> & Partial<Encoded<{ range_end: By
 export const UNBOUNDED = "AA==" as Bytes;
 
 /** The range of all keys that begin with a prefix; all keys if it is empty. */
-export function rangeBelow(prefix: Uint8Array): KeyRange {
+export function rangeBelow(prefix: Uint8Array): Required<KeyRange> {
   return encoded({
     key: prefix.length ? toBase64(prefix) : UNBOUNDED,
     range_end: toBase64(prefixEnd(prefix)),

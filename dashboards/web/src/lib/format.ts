@@ -23,7 +23,15 @@ export function span(ms: number): string {
   if (minutes < 60) return seconds % 60 && minutes < 10 ? `${minutes} min ${seconds % 60} s` : `${minutes} min`;
   const hours = Math.floor(minutes / 60);
   if (hours < 48) return minutes % 60 ? `${hours} h ${minutes % 60} min` : `${hours} h`;
-  return `${Math.floor(hours / 24)} d`;
+  return `${Math.floor(hours / 24)} d${hours % 24 ? ` ${hours % 24} h` : ""}`;
+}
+
+/** A duration that is a setting, and so must not be rounded. */
+export function exactSpan(ms: number): string {
+  const hours = Math.floor(ms / 3_600_000);
+  const days = hours < 48 ? 0 : Math.floor(hours / 24);
+  const parts = { d: days, h: hours - 24 * days, min: Math.floor(ms / 60_000) % 60, s: (ms % 60_000) / 1_000 };
+  return Object.entries(parts).flatMap(([unit, value]) => (value ? `${value} ${unit}` : [])).join(" ");
 }
 
 export function size(bytes: number): string {

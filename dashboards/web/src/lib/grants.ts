@@ -52,7 +52,8 @@ export interface Kind<Info, H extends Holder> {
   verb: string;
   question: string;
   hasReason: boolean;
-  end: (client: Confirmed, name: string, holder: H, reason: string, isShared: boolean) => Promise<unknown>;
+  /** Revoke a grant, and return whether its holder still had it. */
+  end: (client: Confirmed, name: string, holder: H, reason: string, isShared: boolean) => Promise<boolean>;
 }
 
 /** The held objects, followed by the recently used ones that are not among them. */

@@ -7,6 +7,7 @@
   import { panelOf, prefetch, type Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
+  import Actions from "./Actions.svelte";
   import { keyboard } from "./keyboard.svelte";
   import Login from "./Login.svelte";
   import Navigation from "./Navigation.svelte";
@@ -21,6 +22,7 @@
   /** The selected item, if the panel has a page for single items. */
   const item = $derived((panel?.loadItem && place.name) || "");
   const page = $derived(panel && load(panel, item));
+  const isShown = $derived(cluster.epoch > 0 && cluster.connection !== "login");
   let main: HTMLElement | undefined = $state();
   let isMenuOpen = $state(false);
   let shownPanel = "";
@@ -34,7 +36,7 @@
   }
 
   $effect(() => {
-    if (cluster.epoch > 0) void session.refresh();
+    if (cluster.epoch > 0) untrack(() => void session.refresh());
     if (cluster.epoch === 1) setTimeout(() => prefetch().catch(() => undefined), PREFETCH_MS);
   });
 
@@ -75,36 +77,43 @@
 <a class="skip" href="#content" onclick={(event) => (event.preventDefault(), main?.focus())}>
   Skip to content
 </a>
-<Navigation isOpen={isMenuOpen} close={() => (isMenuOpen = false)} />
-<div class="beside" class:stale={cluster.isSilent}>
-  <TopBar openMenu={() => (isMenuOpen = true)} />
-  <Notices />
-  <main id="content" tabindex="-1" data-panel={place.panel} bind:this={main}>
-    {#if cluster.connection === "connecting"}
-      <p class="dim">
-        {cluster.reason ? `No member is reachable (${cluster.reason}). Retrying…` : "Connecting…"}
-      </p>
-    {:else if cluster.epoch > 0 && panel}
-      <Travel {panel} />
-      {#await page}
-        <p class="visually-hidden">Loading</p>
-      {:then shown}
-        {#if shown}{#key shown}<shown.Page name={shown.name} />{/key}{/if}
-      {:catch}
-        <p role="alert">
-          This page could not be loaded. The dashboard may have been upgraded since you opened it.
-          <button type="button" onclick={() => location.reload()}>Reload</button>
+{#key cluster.visit}
+  <Navigation isOpen={isMenuOpen} close={() => (isMenuOpen = false)} />
+  <div class="beside" class:stale={cluster.isSilent}>
+    <TopBar openMenu={() => (isMenuOpen = true)} />
+    <Notices />
+    <main id="content" tabindex="-1" data-panel={place.panel} bind:this={main}>
+      {#if cluster.connection === "connecting"}
+        <p class="dim">
+          {cluster.reason ? `No member is reachable (${cluster.reason}). Retrying…` : "Connecting…"}
         </p>
-      {/await}
-    {:else if cluster.epoch > 0}
-      <p>The page <code>{place.panel}</code> does not exist.</p>
-    {/if}
-  </main>
-</div>
-<WholeText />
-{#if cluster.connection === "login"}<Login />{/if}
-{#if keyboard.open === "palette"}<Palette />{/if}
-{#if keyboard.open === "sheet"}<Shortcuts />{/if}
+      {:else if isShown && panel}
+        <Travel {panel} />
+        {#await page}
+          <p class="visually-hidden">Loading</p>
+        {:then shown}
+          {#if shown}{#key shown}<shown.Page name={shown.name} />{/key}{/if}
+        {:catch}
+          <p role="alert">
+            This page could not be loaded. The dashboard may have been upgraded since you opened it.
+            <button type="button" onclick={() => location.reload()}>Reload</button>
+          </p>
+        {/await}
+      {:else if isShown}
+        <p>The page <code>{place.panel}</code> does not exist.</p>
+      {/if}
+    </main>
+  </div>
+  <WholeText />
+  <Actions />
+{/key}
+{#if cluster.connection === "login"}
+  {#key session.isLoggingOut}<Login />{/key}
+{:else if keyboard.open === "palette"}
+  {#key cluster.visit}<Palette />{/key}
+{:else if keyboard.open === "sheet"}
+  <Shortcuts />
+{/if}
 
 <style>
   .skip {

@@ -9,14 +9,17 @@
   let current = $state("");
   let password = $state("");
   let repeated = $state("");
+  const invalid = $derived(
+    !current || !password ? "Enter the current and the new password." : password !== repeated && "The new passwords do not match.",
+  );
 </script>
 
 <Confirm
   title="Change your password"
   verb="Change password"
   isDanger={false}
-  isReady={Boolean(current && password) && password === repeated}
-  act={(client) => session.changePassword(client, current, password)}
+  {invalid}
+  act={(client) => session.changePassword(client, current, password).then(() => "Your password was changed.")}
   {close}
 >
   <p>You will be logged out everywhere else. Your API keys will remain valid.</p>

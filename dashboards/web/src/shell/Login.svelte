@@ -1,8 +1,7 @@
-<!-- The login form. It overlays the page, so that the route is kept. -->
+<!-- The login form, or a logout that has not succeeded yet. The route is kept. -->
 <script lang="ts">
   import { modal } from "../lib/modal";
   import { Attempt } from "../state/attempt.svelte";
-  import { cluster } from "../state/cluster.svelte";
   import { session } from "../state/session.svelte";
   import Field from "../ui/Field.svelte";
 
@@ -12,10 +11,7 @@
 
   async function submit(event: SubmitEvent): Promise<void> {
     event.preventDefault();
-    await attempt.run(async () => {
-      await session.login(user, password);
-      cluster.connection = cluster.epoch ? "disconnected" : "connecting";
-    });
+    await attempt.run(() => session.login(user, password));
     password = "";
   }
 </script>
@@ -27,15 +23,26 @@
   oncancel={(event) => event.preventDefault()}
   onclose={(event) => modal(event.currentTarget)}
 >
-  <form onsubmit={submit}>
-    <h2 id="login-title">Log in to {location.host}</h2>
-    <Field autocomplete="username" autocapitalize="none" required bind:value={user}>User</Field>
-    <Field type="password" autocomplete="current-password" required bind:value={password}>Password</Field>
-    {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}
-    <button type="submit" class="primary" disabled={attempt.isBusy}>
-      {attempt.isBusy ? "Logging in…" : "Log in"}
-    </button>
-  </form>
+  {#if session.isLoggingOut}
+    <form onsubmit={(event) => (event.preventDefault(), session.logout())}>
+      <h2 id="login-title">{session.logoutProblem ? "The logout failed" : "Logging out…"}</h2>
+      {#if session.logoutProblem}
+        <p class="bad" role="alert">Your login could not be revoked, and is still valid: {session.logoutProblem}</p>
+        <p>The dashboard shows no data, and retries every few seconds until the logout succeeds.</p>
+        <button type="submit" class="primary">Log out (retry)</button>
+      {/if}
+    </form>
+  {:else}
+    <form onsubmit={submit}>
+      <h2 id="login-title">Log in to {location.host}</h2>
+      <Field autocomplete="username" autocapitalize="none" required bind:value={user}>User</Field>
+      <Field type="password" autocomplete="current-password" required bind:value={password}>Password</Field>
+      {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}
+      <button type="submit" class="primary" disabled={attempt.isBusy}>
+        {attempt.isBusy ? "Logging in…" : "Log in"}
+      </button>
+    </form>
+  {/if}
 </dialog>
 
 <style>
@@ -57,7 +64,6 @@
   h2 {
     margin-bottom: 6px;
     font-size: 16px;
-    overflow-wrap: anywhere;
   }
 
   button {

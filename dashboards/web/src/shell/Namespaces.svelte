@@ -43,7 +43,7 @@
   }
 </script>
 
-<label for="{uid}-namespace">namespace</label>
+<label class="dim" for="{uid}-namespace">namespace</label>
 <select
   id="{uid}-namespace"
   data-fact="namespace"
@@ -57,12 +57,7 @@
 
 <style>
   select {
-    width: auto;
     max-width: 160px;
-  }
-
-  label {
-    color: var(--fg-2);
   }
 
   /* A narrow bar has no space for the label. */

@@ -1,15 +1,15 @@
 <script lang="ts">
+  import { span } from "../lib/format";
+  import { dialog } from "../state/dialog.svelte";
   import { health, toneOf } from "../state/health.svelte";
   import { allowedPanels, GROUPS, type Panel } from "../state/panels";
   import { href, place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
-  import { span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
   import { followUsage } from "../state/usage.svelte";
   import ChangePassword from "./ChangePassword.svelte";
 
   let { isOpen, close }: { isOpen: boolean; close: () => void } = $props();
-  let isChangingPassword = $state(false);
   let isExpanded = $state(false);
   const isUnused = followUsage();
   const unused = $derived(allowedPanels().filter((panel) => isUnused(panel) && !health.on(panel.name).length));
@@ -67,14 +67,13 @@
         {session.roles.join(", ") || "no role"}
         {#if session.expiresMs}· login expires in {span(session.expiresMs - ticking.now)}{/if}
       </span>
-      <button type="button" class="small" onclick={() => (isChangingPassword = true)}>Change password…</button>
+      <button type="button" class="small" onclick={() => dialog.open(ChangePassword, {})}>Change password…</button>
       <button type="button" class="small" onclick={() => session.logout()}>Log out</button>
     {:else if session.isKnown && !session.isOn}
       <span class="small dim">Authentication is disabled.</span>
     {/if}
   </div>
 </nav>
-{#if isChangingPassword}<ChangePassword close={() => (isChangingPassword = false)} />{/if}
 
 {#snippet entries(members: Panel[])}
   {#each members as { name, title } (name)}
@@ -111,13 +110,7 @@
   }
 
   .brand {
-    display: flex;
-    align-items: center;
-    gap: 8px;
     padding: 4px 8px;
-    color: var(--accent);
-    font-weight: 600;
-    text-decoration: none;
   }
 
   .group {

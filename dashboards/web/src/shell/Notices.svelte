@@ -28,7 +28,7 @@
 {#if isLeaderless}
   <section class="bad" class:collapsed={!isExpanded} role="alert" data-outage="leaderless">
     <p class="first">
-      <span class="sign" aria-hidden="true">▲</span>
+      <span class="bad" aria-hidden="true">▲</span>
       <Sentence text="{lost?.found ?? 'No leader. Writes and linearizable reads (the default) fail'}." />
       <button type="button" class="small" aria-expanded={isExpanded} onclick={() => (isExpanded = !isExpanded)}>
         {isExpanded ? "Less" : "More"}
@@ -55,7 +55,7 @@
 {:else if isSilent}
   <section class="bad" role="alert" data-outage="silent">
     <p>
-      <span class="sign" aria-hidden="true">▲</span>
+      <span class="bad" aria-hidden="true">▲</span>
       <strong>No member has responded for {span(ticking.now - cluster.heardAt)}.</strong>
       This page shows the state as of {clock(cluster.heardAt)}. Check that the members are running and reachable
       from this machine. The dashboard reconnects automatically.
@@ -68,7 +68,7 @@
 {#if session.isKnown && session.isOpen && !session.isOn}
   <section class="warn" aria-label="Security warning">
     <p>
-      <span class="sign" aria-hidden="true">▲</span>
+      <span class="warn" aria-hidden="true">▲</span>
       <strong>Anyone who can reach this member has full access.</strong>
       Member <code>{own}</code> runs with <code>--insecure-open</code>, and authentication is disabled. To secure
       the cluster, <a href={href("access")}>enable authentication</a> or run <Command text="coordctl auth init" isInline />. Then
@@ -85,11 +85,11 @@
     border-bottom: 2px solid;
   }
 
-  .bad {
+  section.bad {
     background: var(--bad-weak);
   }
 
-  .warn {
+  section.warn {
     background: var(--warn-weak);
   }
 
@@ -106,14 +106,6 @@
     font-size: 16px;
     font-weight: 650;
     line-height: 26px;
-  }
-
-  .sign {
-    color: var(--bad);
-  }
-
-  .warn .sign {
-    color: var(--warn);
   }
 
   @media (min-width: 641px) {

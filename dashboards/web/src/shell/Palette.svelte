@@ -55,7 +55,7 @@
   const shown = $derived.by(() => {
     const fitting = commands.filter(({ words }) => words.toLowerCase().includes(text.toLowerCase()));
     if (!text) return fitting;
-    if (/^\d+$/.test(text)) {
+    if (/^\d+$/.test(text) && Number(text) >= cluster.oldest && Number(text) <= cluster.revision) {
       fitting.push({ words: `Go to revision ${text}`, hint: "history", run: () => place.travel(Number(text)) });
     }
     const names = answer.found.map((found) => ({
@@ -131,24 +131,29 @@
   }
 </script>
 
+<!-- A click on the backdrop has the dialog itself as its target. -->
 <dialog
   {@attach modal}
   aria-label="Search or run a command"
   onclose={() => keyboard.open === "palette" && (keyboard.open = "")}
+  onclick={(event) => event.target === event.currentTarget && (keyboard.open = "")}
 >
-  <input
-    role="combobox"
-    aria-label="Command, page, name or revision"
-    aria-expanded="true"
-    aria-controls="{uid}-list"
-    aria-activedescendant={shown.length ? `${uid}-${chosen}` : undefined}
-    placeholder="Search for a page, name, host, address or revision…"
-    autocomplete="off"
-    spellcheck="false"
-    bind:value={typed}
-    oninput={type}
-    onkeydown={press}
-  />
+  <div class="field">
+    <input
+      role="combobox"
+      aria-label="Command, page, name or revision"
+      aria-expanded="true"
+      aria-controls="{uid}-list"
+      aria-activedescendant={shown.length ? `${uid}-${chosen}` : undefined}
+      placeholder="Search for a page, name, host, address or revision…"
+      autocomplete="off"
+      spellcheck="false"
+      bind:value={typed}
+      oninput={type}
+      onkeydown={press}
+    />
+    <button type="button" onclick={() => (keyboard.open = "")}>Close</button>
+  </div>
   <ul id="{uid}-list" role="listbox" aria-label="Commands">
     {#each shown as command, at (`${command.noun} ${command.words} ${at}`)}
       <!-- svelte-ignore a11y_click_events_have_key_events -- the field above has the keys -->
@@ -159,14 +164,14 @@
         onclick={() => run(command)}
       >
         <span>
-          {#if command.noun}<span class="small hint">{command.noun}</span>{" "}{/if}
+          {#if command.noun}<span class="small dim">{command.noun}</span>{" "}{/if}
           <span class:name={command.noun}>{command.words}</span>
         </span>
-        <span class="small hint">{command.hint}</span>
+        <span class="small dim">{command.hint}</span>
       </li>
     {/each}
   </ul>
-  <p class="small hint" role="status">
+  <p class="small dim" role="status">
     {#if outage}<span data-fact="search-outage">Searching by name is unavailable, because {outage}.</span>
     {:else if text && answer.text !== text}Searching…
     {:else if problem}The search failed: {problem}
@@ -178,6 +183,13 @@
   dialog {
     width: min(560px, calc(100vw - 24px));
     margin-top: 12vh;
+    padding: 0;
+  }
+
+  .field {
+    display: grid;
+    grid-template-columns: 1fr max-content;
+    gap: 8px;
     padding: 8px;
   }
 
@@ -187,7 +199,7 @@
 
   ul {
     max-height: 50vh;
-    margin: 8px 0 0;
+    padding: 0 8px;
     overflow-y: auto;
   }
 
@@ -198,7 +210,6 @@
     padding: 6px 8px;
     border-radius: 6px;
     cursor: pointer;
-    overflow-wrap: anywhere;
   }
 
   li[aria-selected="true"] {
@@ -207,10 +218,6 @@
   }
 
   p {
-    padding: 0 8px;
-  }
-
-  .hint {
-    color: var(--fg-2);
+    padding: 0 16px 8px;
   }
 </style>

@@ -46,10 +46,6 @@
     min-width: 60px;
   }
 
-  dd {
-    margin: 0;
-  }
-
   label {
     margin-bottom: 12px;
   }

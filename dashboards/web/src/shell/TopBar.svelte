@@ -1,6 +1,6 @@
 <script lang="ts">
   import { logSystem } from "../lib/standing";
-  import { count, plural, span } from "../lib/format";
+  import { plural, span } from "../lib/format";
   import { tolerated } from "../lib/verdict";
   import { cluster, type Connection } from "../state/cluster.svelte";
   import { health } from "../state/health.svelte";
@@ -45,7 +45,7 @@
   }
 </script>
 
-<header>
+<header class="row">
   <button type="button" class="menu quiet" aria-label="Menu" onclick={openMenu}>☰</button>
   <p class="state {state.tone}" role="status" data-state={cluster.connection} data-tone={state.tone}>
     <span aria-hidden="true">{!cluster.isLive ? "○" : state.tone === "ok" ? "●" : "▲"}</span>
@@ -56,15 +56,15 @@
   {/if}
   <dl>
     {#if cluster.hello}
-      <div class="wide"><dt>member</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
+      <div class="wide"><dt class="dim">member</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
     {/if}
     <div>
-      <dt>revision</dt>
-      <dd class="mono" data-fact="revision">{count(cluster.revision)}</dd>
+      <dt class="dim">revision</dt>
+      <dd class="mono" data-fact="revision">{cluster.revision}</dd>
     </div>
     {#if cluster.sample}
       <div class="wide">
-        <dt>{logSystem(cluster.sample) ? "active" : "leader"}</dt>
+        <dt class="dim">{logSystem(cluster.sample) ? "active" : "leader"}</dt>
         <dd class="name" data-fact="leader">
           {cluster.hasLeader ? cluster.memberName(cluster.sample.leader) : "none"}
         </dd>
@@ -96,9 +96,6 @@
     position: sticky;
     top: 0;
     z-index: 3;
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
     gap: 6px 18px;
     min-height: 52px;
     padding: 8px 24px;
@@ -121,19 +118,13 @@
     display: flex;
     flex-wrap: wrap;
     gap: 2px 18px;
-    margin: 0;
   }
 
   dl div {
     gap: 6px;
   }
 
-  dt {
-    color: var(--fg-2);
-  }
-
   dd {
-    margin: 0;
     font-weight: 600;
   }
 

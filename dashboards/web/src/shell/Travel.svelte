@@ -1,6 +1,5 @@
 <!-- The history slider, which the History button opens, and the banner shown at a past revision. -->
 <script lang="ts">
-  import { count } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
   import type { Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
@@ -9,7 +8,7 @@
   let { panel }: { panel: Panel } = $props();
   const uid = $props.id();
 
-  const oldest = $derived(Math.max(1, cluster.own?.compact_revision ?? 1));
+  const oldest = $derived(cluster.oldest);
   const head = $derived(Math.max(cluster.revision, oldest));
   /** The slider's position while it is dragged; the data follows when it stops. */
   let moved = $state(0);
@@ -18,9 +17,9 @@
 
   $effect(() => {
     // The revision that is shown has been compacted.
-    if (cluster.own && place.rev && place.rev < cluster.own.compact_revision) {
+    if (place.rev && place.rev < oldest) {
       overtaken = place.rev;
-      place.travel(cluster.own.compact_revision);
+      place.travel(oldest);
     }
   });
   let overtaken = $state(0);
@@ -66,11 +65,13 @@
     else if (direction > 0) slide(head);
   }
 
-  /** Set min and max before the value, which the browser clamps to them. */
+  /**
+   * Set the maximum before the value, which the browser clamps to it. The slider counts from the
+   * oldest revision, because browsers round its value to 15 digits.
+   */
   function point(slider: HTMLInputElement): void {
-    slider.min = String(oldest);
-    slider.max = String(head);
-    slider.value = String(shown);
+    slider.max = String(head - oldest);
+    slider.value = String(shown - oldest);
   }
 
   /** Where the middle of the slider's thumb is at a revision. */
@@ -81,23 +82,23 @@
 </script>
 
 {#if place.isPast}
-  <div class="banner" role="region" aria-label="Past revision">
+  <div class="banner row between" role="region" aria-label="Past revision">
     <p>
       <span aria-hidden="true">▲</span>
       {#if !panel.isLiveOnly}
-        You are viewing the past: revision <strong class="mono">{count(place.rev)}</strong>
-        of {count(head)}. Editing is disabled.
+        You are viewing the past: revision <strong class="mono">{place.rev}</strong>
+        of {head}. Editing is disabled.
       {:else}
         This page has no history. It shows the current state, not revision
-        <strong class="mono">{count(place.rev)}</strong>. Editing is disabled.
+        <strong class="mono">{place.rev}</strong>. Editing is disabled.
       {/if}
-      {#if overtaken}Revision {count(overtaken)} has been compacted.{/if}
+      {#if overtaken}Revision {overtaken} has been compacted.{/if}
     </p>
     <button type="button" onclick={() => ((overtaken = 0), place.travel(0))}>Back to live</button>
   </div>
 {/if}
 {#if !panel.isLiveOnly && (place.isHistoryOpen || place.isPast)}
-  <div class="travel" class:past={place.isPast}>
+  <div class="travel row small dim" class:past={place.isPast}>
     <label for="{uid}-rev">Revision</label>
     <span class="scale">
       <input
@@ -106,7 +107,7 @@
         id="{uid}-rev"
         {@attach point}
         aria-valuetext={place.isPast || moved ? `revision ${shown}` : "now"}
-        oninput={(event) => slide(event.currentTarget.valueAsNumber)}
+        oninput={(event) => slide(oldest + event.currentTarget.valueAsNumber)}
       />
       {#each place.marks as mark (mark)}
         {#if mark >= oldest}<i style:left={at(mark)}></i>{/if}
@@ -138,10 +139,6 @@
 
 <style>
   .banner {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    justify-content: space-between;
     gap: 8px;
     padding: 8px 12px;
     border: 1px solid var(--warn);
@@ -150,12 +147,7 @@
   }
 
   .travel {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
     gap: 4px 12px;
-    color: var(--fg-2);
-    font-size: 12px;
   }
 
   .scale {
@@ -197,7 +189,7 @@
   }
 
   .exact {
-    width: 120px;
+    width: 175px;
     min-height: 28px;
     padding: 2px 6px;
   }

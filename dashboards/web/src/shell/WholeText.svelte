@@ -35,17 +35,8 @@
 
 <style>
   .shown {
-    position: fixed;
-    inset: auto 12px 12px;
-    z-index: 6;
-    width: fit-content;
     max-height: 40vh;
-    margin: auto;
-    padding: 10px 14px;
     overflow: auto;
     border: 1px solid var(--control);
-    border-radius: 8px;
-    background: var(--surface);
-    overflow-wrap: anywhere;
   }
 </style>

@@ -9,7 +9,8 @@ export class Attempt {
     try {
       await act();
     } catch (error) {
-      this.problem = (error as Error).message;
+      // The prefix is meant for etcd's clients, which match the whole text.
+      this.problem = (error as Error).message.replace(/^etcdserver: /, "");
     }
     this.isBusy = false;
   }

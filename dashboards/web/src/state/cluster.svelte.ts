@@ -1,11 +1,12 @@
 /** The connection, and the status of all members: one client for the whole page. */
 
-import { type Credentials, hasCode, type Header, NO_ID } from "coordinator-sdk/connection";
+import { hasCode, type Header, NO_ID } from "coordinator-sdk/connection";
 import type { ClusterSample, HelloResult, MemberStanding } from "coordinator-sdk/protocol";
 
 import { PageConnection } from "../lib/connection";
 import type { Unconfirmed } from "../lib/destructive";
 import { inOrder } from "../lib/format";
+import { isLogoutPending, PATIENCE_MS } from "../lib/login";
 import { isReached } from "../lib/standing";
 import { ticking } from "./ticking.svelte";
 
@@ -15,11 +16,15 @@ const WATCH_RETRY_MS = 1_000;
 const REFUSED_RETRY_MS = 5_000;
 /** A shorter disconnection, such as a failover, does not hide the actions and their open forms. */
 const RECONNECT_MS = 5_000;
-/** A shorter disconnection, such as the one that renews a login, is not shown as an outage. */
+/** A shorter disconnection, such as the one after a login, is not shown as an outage. */
 const OUTAGE_MS = 2_000;
 
 class Cluster {
-  connection = $state<Connection>("connecting");
+  connection = $state<Connection>(isLogoutPending() ? "login" : "connecting");
+  /** Counts how often the page has discarded a user's data. Components that hold any are keyed by it. */
+  visit = $state(0);
+  /** The origin of the connected member. */
+  origin = $state(location.origin);
   reason = $state("");
   hello = $state.raw<HelloResult | null>(null);
   /** Counts connections; data read over an earlier one may be stale. */
@@ -30,11 +35,14 @@ class Cluster {
   /** For how long the member that serves us has had no leader, in milliseconds; 0 if it has one. */
   leaderlessMs = $state(0);
   sample = $state.raw<ClusterSample | null>(null);
+  /** Whether the page is replacing its login. A refusal of the old one is then no reason to show the login form. */
+  isReplacingLogin = false;
 
   readonly client: Unconfirmed = new PageConnection((header) => this.#seen(header));
 
   #latest: Header | null = null;
   #disconnectedAt = $state(0);
+  #forgetters: (() => void)[] = [];
 
   constructor() {
     this.client.subscribe(() => this.#stateChanged());
@@ -66,6 +74,11 @@ class Cluster {
     return this.sample?.members.find(({ member }) => member.member === this.sample?.member)?.status;
   }
 
+  /** The revision at which the retained history begins. */
+  get oldest(): number {
+    return Math.max(1, this.own?.compact_revision ?? 0, this.own?.origin ?? 0);
+  }
+
   /** The members that have been started but are unreachable now. */
   get unreachable(): MemberStanding[] {
     return this.sample?.members.filter((standing) => standing.member.is_started && !isReached(standing)) ?? [];
@@ -81,10 +94,27 @@ class Cluster {
     return standing?.member.name || id;
   }
 
-  /** Connect with a password, or with the present cookie. `connection` and `reason` show the outcome. */
-  logIn(credentials?: Credentials): void {
+  /** Connect with the login that the tabs share, if there is one. */
+  logIn(): Promise<void> {
     this.#disconnectedAt = Date.now();
-    this.client.login(credentials).catch(() => undefined);
+    return this.client.login(undefined, PATIENCE_MS);
+  }
+
+  /** Register how to discard a user's data that is kept outside the components. */
+  onForget(forget: () => void): void {
+    this.#forgetters.push(forget);
+  }
+
+  /** Discard everything that was loaded or typed, because the user has left or changed. */
+  forget(): void {
+    this.visit++;
+    this.sample = null;
+    for (const forget of this.#forgetters) forget();
+  }
+
+  askForLogin(): void {
+    if (this.connection !== "login") this.forget();
+    this.connection = "login";
   }
 
   #skipBackoff(): void {
@@ -93,11 +123,12 @@ class Cluster {
 
   #stateChanged(): void {
     const { state, hello, error } = this.client;
+    const isLoginInvalid = state === "refused" && hasCode(error, "unauthenticated", "invalid_token") && !this.isReplacingLogin;
     if (hello) {
       if (hello !== this.hello) this.#connected(hello);
-    } else if (hasCode(error, "permission_denied") || (state === "refused" && hasCode(error, "unauthenticated", "invalid_token"))) {
+    } else if (hasCode(error, "permission_denied") || isLoginInvalid) {
       // A greeting needs no permission, so it is denied only if its user does not exist.
-      this.connection = "login";
+      this.askForLogin();
       this.reason = error.message;
     } else {
       if (this.connection !== "login") this.#disconnected(error?.message ?? "");
@@ -111,6 +142,8 @@ class Cluster {
 
   #connected(hello: HelloResult): void {
     this.hello = hello;
+    this.origin = this.client.origin;
+    if (isLogoutPending()) return this.askForLogin();
     // Such a greeting proves no login, and closing the form would discard what has been typed.
     if (this.connection === "login" && hello.leaderless_ms) return;
     this.connection = "live";
@@ -125,7 +158,7 @@ class Cluster {
     try {
       await this.client.call("locks.list", { namespace: "default", limit: 1, serializable: true });
     } catch (error) {
-      if (hello === this.client.hello && hasCode(error, "unauthenticated")) this.connection = "login";
+      if (hello === this.client.hello && hasCode(error, "unauthenticated")) this.askForLogin();
     }
   }
 
@@ -159,10 +192,16 @@ class Cluster {
       if (!isFirst || sample.members.every(isReached)) this.#sampled(sample);
       isFirst = false;
     };
-    this.client.stream("cluster.watch", {}, { item, ended: () => setTimeout(retry, WATCH_RETRY_MS) });
+    const ended = (error: Error) => {
+      if (hasCode(error, "permission_denied")) this.sample = null;
+      this.client.checkLogin(error);
+      setTimeout(retry, WATCH_RETRY_MS);
+    };
+    this.client.stream("cluster.watch", {}, { item, ended });
   }
 
   #sampled(sample: ClusterSample): void {
+    if (this.connection === "login") return;
     // Sort by name, so that members keep their places when the leader changes.
     sample.members.sort((a, b) => inOrder(a.member.name, b.member.name));
     this.sample = sample;

@@ -40,10 +40,10 @@ export interface PanelFacts {
   needs?: Action;
   /** Other permissions, each of which is enough as well. */
   orNeeds?: Action[];
+  /** For a page of keys, whether the user may read any of them. */
+  isReadable?: () => boolean;
   /** Whether it cannot show past revisions, and says so. */
   isLiveOnly?: boolean;
-  /** The namespace of its records, if it is not the one that is shown. */
-  namespace?: string;
   counts?: Counted | Counted[];
   /** For a secondary primitive, whether the namespace has such an object. If not, the menu collapses the entry. */
   isUsed?: (client: typeof cluster.client, probe: Probe) => Promise<boolean>;
@@ -87,7 +87,8 @@ for (const panel of panels) {
 }
 
 /** Whether the current user may see a page. */
-export function isAllowed({ needs, orNeeds = [] }: Panel): boolean {
+export function isAllowed({ needs, orNeeds = [], isReadable }: Panel): boolean {
+  if (isReadable) return isReadable();
   return !needs || [needs, ...orNeeds].some((action) => session.may(action));
 }
 

@@ -6,7 +6,7 @@
  * Data that can be patched keeps its watch, and loads only what the changed keys concern.
  */
 
-import { CoordinatorError } from "coordinator-sdk/connection";
+import { CoordinatorError, hasCode } from "coordinator-sdk/connection";
 import type { Params, Result, StreamHandle } from "coordinator-sdk/connection";
 import { untrack } from "svelte";
 
@@ -16,6 +16,7 @@ import type { Harmless } from "../lib/destructive";
 import { records } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
+import { session } from "./session.svelte";
 
 const DEBOUNCE_MS = 120;
 /** Slow loads are repeated less often: the cooldown is this multiple of their duration. */
@@ -57,12 +58,16 @@ export interface Options<T> {
 export class Resource<T> {
   value = $state.raw<T | undefined>(undefined);
   error = $state.raw<Error | null>(null);
-  /** Whether the answer to the current request has arrived. */
-  isFresh = $state(false);
   /** Reload now. */
   reload: () => void = () => undefined;
   /** Reload as soon as the cooldown allows it and the tab is visible. */
   invalidate: () => void = () => undefined;
+
+  /** Record an error. It replaces the value if that is gone, or if the user may no longer see it. */
+  fail(error: Error): void {
+    this.error = error;
+    if (hasCode(error, "permission_denied", "not_found")) this.value = undefined;
+  }
 }
 
 type Request<K extends Harmless> = Omit<Params<K>, "namespace" | "revision"> &
@@ -119,14 +124,13 @@ export function resource<T>(options: Options<T>): Resource<T> {
     const rev = options.isLiveOnly ? 0 : place.rev;
     const key = JSON.stringify([options.key?.() ?? null, place.namespace, rev]);
     const isLive = cluster.connection === "live";
-    void cluster.epoch;
+    void [cluster.epoch, session.rightsChanges];
     return untrack(() => {
       if (key !== seen) {
         seen = key;
         result.value = undefined;
         result.error = null;
       }
-      result.isFresh = false;
       return isLive ? follow(result, options, rev) : undefined;
     });
   });
@@ -179,7 +183,7 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     changedKeys = undefined;
     if (code === "permission_denied") {
       mayWatch = false;
-      if (!isLoading) reloadAfter(POLL_MS);
+      if (!isLoading) reloadSoon();
     } else if (code !== "connection_lost") reloadSoon();
   }
 
@@ -234,12 +238,11 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
       if (isStopped) return;
       result.value = value;
       result.error = null;
-      result.isFresh = true;
       tookMs = performance.now() - began;
     } catch (error) {
       if (isStopped) return;
       const refusal = error as Error;
-      result.error = refusal;
+      result.fail(refusal);
       if (!(refusal instanceof CoordinatorError) || isTransient(refusal)) pauseMs = RETRY_MS;
     }
     isLoading = false;

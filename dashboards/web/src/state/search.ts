@@ -32,7 +32,9 @@ export function nounOf({ kind, part }: FoundName): string {
 }
 
 /** The details of a search result. For a grant, the member's `about` names only the owner. */
-export function hintOf({ about, holder_process }: FoundName): string {
+export function hintOf({ kind, part, about, holder_process }: FoundName): string {
+  // A process can have several sessions.
+  if (kind === "sessions") return [about, part].filter(Boolean).join(" · ");
   return holder_process ? `held by ${withOwner(holder_process, about.replace(/^held by /, ""))}` : about;
 }
 

@@ -1,20 +1,17 @@
 /** The logged-in user and their permissions. */
 
-import { CoordinatorError } from "coordinator-sdk/connection";
+import { hasCode } from "coordinator-sdk/connection";
 import type { Action, DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
 
-import { base64Of, bytesOf, compareBytes, fromBase64, UNBOUNDED, type Bytes } from "../lib/bytes";
+import { base64Of, bytesOf, compareBytes, encoded, fromBase64, toBase64, UNBOUNDED, type Bytes, type KeyRange } from "../lib/bytes";
 import type { Confirmed } from "../lib/destructive";
-import { CSRF_HEADER, logIn, logOut } from "../lib/login";
+import { isLogoutPending, logIn, LOGIN_KEY, logOut, LOGOUT_KEY, storedLogin } from "../lib/login";
 import { cluster } from "./cluster.svelte";
 import { DEFAULT_NAMESPACE, place } from "./place.svelte";
 
-/** A login is renewed after half to three quarters of its remaining time. */
-const RENEWAL = { from: 0.5, upTo: 0.75 };
-const RENEW_RETRY_MS = 30_000;
+/** The interval at which permissions are read again, and a failed logout is retried. */
+const POLL_MS = 5_000;
 const WITHOUT_NAMESPACE = /^(session|lease|cluster|auth|backup|discovery):/;
-const TIMER_MIN_MS = 1_000;
-const TIMER_MAX_MS = 2 ** 31 - 1;
 
 class Session {
   /** Whether authentication is on. */
@@ -29,15 +26,43 @@ class Session {
   /** The key permissions of the user's roles. */
   keyRights = $state.raw<KeyPermission[]>([]);
   isKnown = $state(false);
-  /** When the login is renewed, in milliseconds of this machine's time; 0 for never. */
-  #dueMs = 0;
-  #timer = 0;
+  /** Counts the changes of the user's permissions, after which data is read again. */
+  rightsChanges = $state(0);
+  /** Whether a logout has begun in any tab, and has not succeeded yet. */
+  isLoggingOut = $state(isLogoutPending());
+  logoutProblem = $state("");
+  #isRevoking = false;
 
   constructor() {
-    // Timers stop while the machine sleeps, and are throttled in background tabs.
-    document.addEventListener("visibilitychange", () => {
-      if (!document.hidden && this.#dueMs && Date.now() >= this.#dueMs) void this.#renew();
+    addEventListener("storage", ({ key }) => {
+      if (key === LOGOUT_KEY || (key === LOGIN_KEY && cluster.connection !== "login")) this.#startOver();
     });
+    setInterval(() => this.#poll(), POLL_MS);
+    cluster.onForget(() => this.#forget());
+    if (this.isLoggingOut) void this.logout();
+  }
+
+  #poll(): void {
+    if (isLogoutPending()) void this.logout();
+    else if (this.isLoggingOut) this.#startOver();
+    else if (cluster.isSilent && this.expiresMs && !storedLogin()) cluster.askForLogin();
+    else if (cluster.isLive && this.isOn && !document.hidden) void this.refresh();
+  }
+
+  #forget(): void {
+    this.isKnown = false;
+    this.user = "";
+    this.roles = this.rights = this.keyRights = [];
+    this.expiresMs = 0;
+  }
+
+  /** Discard the user's data, and continue with whatever token the browser has after a login or a logout. */
+  #startOver(): void {
+    cluster.askForLogin();
+    this.isLoggingOut = isLogoutPending();
+    if (this.isLoggingOut) return;
+    this.logoutProblem = "";
+    cluster.logIn().catch(() => undefined);
   }
 
   get isRoot(): boolean {
@@ -46,16 +71,20 @@ class Session {
 
   /** Fetch the user's identity and permissions. */
   async refresh(): Promise<void> {
+    const { visit } = cluster;
     try {
       const answer = await cluster.client.call("auth.whoami", {});
+      if (visit !== cluster.visit) return;
+      if (this.isKnown && answer.user !== this.user) cluster.forget();
+      const rights = JSON.stringify([answer.roles, answer.domains, answer.keys]);
+      if (rights !== JSON.stringify([this.roles, this.rights, this.keyRights])) {
+        [this.roles, this.rights, this.keyRights] = [answer.roles, answer.domains, answer.keys];
+        if (this.isKnown) this.rightsChanges++;
+      }
       this.user = answer.user;
-      this.roles = answer.roles;
       this.isOn = answer.enabled;
       this.isOpen = answer.insecure_open;
       this.expiresMs = answer.expires_ms && Date.now() + answer.expires_ms - answer.clock_ms;
-      this.#renewIn((this.expiresMs && this.expiresMs - Date.now()) * randomIn(RENEWAL));
-      this.rights = answer.domains;
-      this.keyRights = answer.keys;
       if (!this.isKnown) this.#enterOwnNamespace();
       this.isKnown = true;
     } catch {
@@ -74,55 +103,42 @@ class Session {
     if (own) place.enter(own);
   }
 
-  /**
-   * Log in with a cookie that scripts cannot read; or, if the member that served this page is gone,
-   * over the WebSocket to another member.
-   */
+  /** Log in over HTTP, or over the WebSocket if only members at unverified URLs are left. */
   async login(user: string, password: string): Promise<void> {
     try {
-      await logIn(user, password);
+      await logIn(cluster.client.origins, user, password);
     } catch (error) {
-      if (error instanceof CoordinatorError) throw error;
-      cluster.logIn({ user, password });
-      return;
+      if (!hasCode(error, "connect_failed")) throw error;
+      await cluster.client.exchange(user, password);
     }
-    cluster.logIn();
-  }
-
-  #renewIn(ms: number): void {
-    clearTimeout(this.#timer);
-    this.#dueMs = 0;
-    if (ms <= 0) return;
-    const waitMs = Math.min(Math.max(ms, TIMER_MIN_MS), TIMER_MAX_MS);
-    this.#dueMs = Date.now() + waitMs;
-    this.#timer = window.setTimeout(() => void this.#renew(), waitMs);
-  }
-
-  /**
-   * Renew the cookie. The open connection used the old one, so reconnect; whoami then schedules the
-   * next renewal. If the renewal is refused, the user logs in again when the cookie expires.
-   */
-  async #renew(): Promise<void> {
-    this.#renewIn(RENEW_RETRY_MS);
-    try {
-      const answer = await fetch("/v1/auth/renew", { method: "POST", headers: CSRF_HEADER });
-      if (answer.ok) cluster.client.reconnect();
-      else if (answer.status < 500) this.#renewIn(0);
-    } catch {
-      // The member that served this page is gone; it may be back in time.
-    }
+    await cluster.logIn();
+    await this.refresh();
   }
 
   /** Change the user's own password. That ends this login, so log in again with the new one. */
   async changePassword(client: Confirmed, current: string, password: string): Promise<void> {
     const user = this.user;
-    await client.call("users.change_password", { user, password, current_password: current });
-    await this.login(user, password);
+    cluster.isReplacingLogin = true;
+    try {
+      await client.call("users.change_password", { user, password, current_password: current });
+      await this.login(user, password);
+    } finally {
+      cluster.isReplacingLogin = false;
+    }
   }
 
+  /** Discard the user's data in every tab, and revoke the login. That is retried until it succeeds. */
   async logout(): Promise<void> {
-    await logOut();
-    location.reload();
+    if (this.#isRevoking) return;
+    cluster.askForLogin();
+    this.isLoggingOut = this.#isRevoking = true;
+    try {
+      await logOut(cluster.client.origins);
+      this.#startOver();
+    } catch (error) {
+      this.logoutProblem = (error as Error).message;
+    }
+    this.#isRevoking = false;
   }
 
   /** Whether to offer changes at all: not at a past revision, and not while they cannot succeed. */
@@ -144,6 +160,19 @@ class Session {
     if (!this.isKnown || !this.isOn || this.isRoot) return null;
     const readable = this.keyRights.filter((right) => allows(right, "read"));
     return readable.some(isForAll) ? null : readable;
+  }
+
+  /** The parts of a range that the user may read. */
+  readableIn(range: Required<KeyRange>): KeyRange[] {
+    const [start, end] = [fromBase64(range.key), fromBase64(range.range_end)];
+    const parts = this.readable?.flatMap((right) => {
+      const [first, last] = [bytesOf(right, "key"), bytesOf(right, "range_end")];
+      const bound = !last.length ? Uint8Array.of(...first, 0) : toBase64(last) === UNBOUNDED ? end : last;
+      const from = compareBytes(first, start) > 0 ? first : start;
+      const to = compareBytes(bound, end) < 0 ? bound : end;
+      return compareBytes(from, to) < 0 ? encoded({ key: toBase64(from), range_end: toBase64(to) }) : [];
+    });
+    return parts ?? [range];
   }
 
   /** Whether the user may make a change, and it can succeed now. */
@@ -182,10 +211,6 @@ function containsKey(right: KeyPermission, key: Uint8Array): boolean {
 /** Whether a permission covers all keys; a key has at least one byte. */
 function isForAll(right: KeyPermission): boolean {
   return base64Of(right, "range_end") === UNBOUNDED && (!right.key || base64Of(right, "key") === UNBOUNDED);
-}
-
-function randomIn({ from, upTo }: { from: number; upTo: number }): number {
-  return from + (upTo - from) * Math.random();
 }
 
 function covers(pattern: string, name: string): boolean {

@@ -5,13 +5,8 @@ export type Theme = "system" | "light" | "dark";
 const KEY = "theme";
 const NEXT: Record<Theme, Theme> = { system: "light", light: "dark", dark: "system" };
 
-class Look {
-  theme = $state<Theme>(storedTheme());
-  /** Counts theme changes, so that canvases can repaint. */
-  version = $state(0);
-}
-
-export const look = new Look();
+/** `version` counts theme changes, so that canvases can repaint. */
+export const look = $state({ theme: storedTheme(), version: 0 });
 
 function storedTheme(): Theme {
   const text = localStorage.getItem(KEY);

@@ -1,13 +1,6 @@
 /** The current time, updated once a second, for ages and countdowns. */
+export const ticking = $state({ now: Date.now() });
 
-class Ticking {
-  now = $state(Date.now());
-
-  constructor() {
-    setInterval(() => {
-      if (!document.hidden) this.now = Date.now();
-    }, 1_000);
-  }
-}
-
-export const ticking = new Ticking();
+setInterval(() => {
+  if (!document.hidden) ticking.now = Date.now();
+}, 1_000);

@@ -21,7 +21,8 @@ export function clock(ms: number): string {
 
 export function moment(ms: number): string {
   const then = new Date(ms);
-  if (!zone.isUtc || Number.isNaN(then.getTime())) return then.toLocaleString([], { hourCycle: "h23" });
+  if (Number.isNaN(then.getTime())) return "the distant future";
+  if (!zone.isUtc) return then.toLocaleString([], { hourCycle: "h23" });
   return `${then.toISOString().split("T")[0]} ${clock(ms)}`;
 }
 

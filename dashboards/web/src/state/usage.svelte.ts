@@ -12,9 +12,10 @@ import { session } from "./session.svelte";
 const POLL_MS = 15_000;
 
 const seen = new SvelteSet<string>();
+cluster.onForget(() => seen.clear());
 
 function keyOf({ name }: Pick<Panel, "name">): string {
-  return JSON.stringify([session.user, place.namespace, name]);
+  return JSON.stringify([place.namespace, name]);
 }
 
 /** Count the current page's primitive as used once the page shows an object, without waiting for the next poll. */
@@ -41,7 +42,7 @@ export function followUsage(): (panel: Panel) => boolean {
   }
 
   resource({
-    key: () => [session.isKnown, session.user],
+    key: () => session.isKnown,
     ask: () => Promise.allSettled(panels.filter(isUnused).filter(mayAsk).map(check)),
     everyMs: POLL_MS,
     isLiveOnly: true,

@@ -3,21 +3,20 @@
 
   interface Props {
     title?: string;
-    id?: string;
     /** Beside the title. */
     aside?: Snippet;
     children: Snippet;
   }
 
-  let { title = "", id, aside, children }: Props = $props();
+  let { title = "", aside, children }: Props = $props();
   const uid = $props.id();
 </script>
 
-<section {id} class="card" aria-labelledby={title ? `${uid}-title` : undefined}>
+<section class="card" aria-labelledby={title ? `${uid}-title` : undefined}>
   {#if title}
-    <header>
+    <header class="row between">
       <h2 id="{uid}-title">{title}</h2>
-      {#if aside}<div class="aside">{@render aside()}</div>{/if}
+      {#if aside}<div class="row small dim">{@render aside()}</div>{/if}
     </header>
   {/if}
   {@render children()}
@@ -33,10 +32,6 @@
   }
 
   header {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    justify-content: space-between;
     gap: 4px 12px;
     margin-bottom: 10px;
   }
@@ -45,14 +40,5 @@
     min-width: 0;
     color: var(--fg-2);
     overflow-wrap: anywhere;
-  }
-
-  .aside {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    gap: 8px 12px;
-    color: var(--fg-2);
-    font-size: 12px;
   }
 </style>

@@ -2,7 +2,6 @@
 <script lang="ts">
   import type { BlameLine } from "coordinator-sdk/protocol";
 
-  import { count } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import List from "./List.svelte";
@@ -37,7 +36,7 @@
     { title: "Operation", kind: "name", value: ({ operation, kind }) => operation || kind, cell: operation },
     { title: "Changed by", kind: "name", value: ({ actor, cause, origin }) => actor || cause || origin },
     { title: "Age", kind: "age", width: 110, value: ({ clock_ms }) => clock_ms },
-    { title: "Revision", kind: "number", width: 110, value: ({ revision }) => revision, cell: revision },
+    { title: "Revision", kind: "number", width: 170, value: ({ revision }) => revision, cell: revision },
   ];
 </script>
 
@@ -49,13 +48,13 @@
 {/snippet}
 {#snippet revision(line: BlameLine)}
   {#if domain === "auth"}
-    {count(line.revision)}
+    {line.revision}
   {:else}
     <button
       type="button"
       class="quiet small"
       title="View the dashboard at this revision"
-      onclick={() => place.travel(line.revision)}>{count(line.revision)}</button
+      onclick={() => place.travel(line.revision)}>{line.revision}</button
     >
   {/if}
 {/snippet}

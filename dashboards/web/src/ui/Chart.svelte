@@ -13,17 +13,19 @@
     names: string[];
     /** Seconds of Unix time, then the values of each line. */
     data: (number | null)[][];
-    height?: number;
+    height: number;
     /** Charts of the same name share their cursor. */
     together?: string;
   }
 
-  let { label, names, data, height = 150, together = "" }: Props = $props();
+  let { label, names, data, height, together = "" }: Props = $props();
 
   const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
   const ALONE_S = 10;
   const LABEL_SPACE_PX = 90;
   const DASHES = [[], [4, 3], [1, 3], [8, 3, 1, 3]];
+  /** The nearest border style to each of those, for the legend. */
+  const BORDERS = ["solid", "dashed", "dotted", "dashed"];
   let width = $state(0);
   let chart: uPlot | undefined;
 
@@ -106,9 +108,9 @@
 </script>
 
 <figure>
-  <figcaption class="legend">
+  <figcaption class="legend small dim">
     {#each names as name, at (name)}
-      <span><i class="line-{at + 1}" aria-hidden="true"></i>{name}</span>
+      <span><i style:color="var(--series-{at + 1})" style:border-top-style={BORDERS[at]} aria-hidden="true"></i>{name}</span>
     {/each}
   </figcaption>
   {#key `${look.version} ${zone.isUtc}`}
@@ -123,42 +125,13 @@
   }
 
   .legend {
-    display: flex;
-    flex-wrap: wrap;
     gap: 4px 14px;
     margin-bottom: 6px;
-    color: var(--fg-2);
-    font-size: 12px;
-  }
-
-  .legend span {
-    display: inline-flex;
-    align-items: center;
-    gap: 6px;
   }
 
   .legend i {
     width: 12px;
     border-top: 2px solid;
-  }
-
-  .line-1 {
-    color: var(--series-1);
-  }
-
-  .line-2 {
-    color: var(--series-2);
-    border-top-style: dashed !important;
-  }
-
-  .line-3 {
-    color: var(--series-3);
-    border-top-style: dotted !important;
-  }
-
-  .line-4 {
-    color: var(--series-4);
-    border-top-style: dashed !important;
   }
 
   .plot {

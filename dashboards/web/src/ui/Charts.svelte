@@ -61,7 +61,6 @@
   }
 
   select {
-    width: auto;
     background: var(--surface);
   }
 

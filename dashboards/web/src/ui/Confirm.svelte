@@ -1,10 +1,10 @@
-<!-- Confirms an irreversible action: says what will happen, and may require typing a name. -->
+<!-- Confirms an action: says what will happen, and may require typing a name. Open it with `ask` or `dialog.open`. -->
 <script lang="ts">
   import { onDestroy, type Snippet } from "svelte";
 
   import type { Confirmed } from "../lib/destructive";
   import { modal } from "../lib/modal";
-  import { Attempt } from "../state/attempt.svelte";
+  import { Change } from "../state/change.svelte";
   import { cluster } from "../state/cluster.svelte";
   import { rememberFocus } from "../state/focus.svelte";
   import Field from "./Field.svelte";
@@ -16,50 +16,57 @@
     /** What has to be typed; empty for a plain question. */
     name?: string;
     isDanger?: boolean;
-    /** Whether the other fields are valid. */
-    isReady?: boolean;
-    /** Gets the only client whose type allows destructive operations. */
-    act: (client: Confirmed) => Promise<unknown>;
+    /** What is missing or wrong in the other fields, if anything. */
+    invalid?: string | false;
+    /** Gets the only client whose type allows destructive operations, and returns what has happened. */
+    act: (client: Confirmed) => Promise<string>;
+    /** Called as the dialog closes after a success, for example to go to another page. */
+    after?: () => void;
     close: () => void;
-    children: Snippet;
+    text?: string;
+    children?: Snippet;
   }
 
-  let {
-    title,
-    verb,
-    name = "",
-    isDanger = true,
-    isReady = true,
-    act,
-    close,
-    children,
-  }: Props = $props();
+  let { title, verb, name = "", isDanger = true, invalid = "", act, after, close, text, children }: Props = $props();
   const uid = $props.id();
 
   let typed = $state("");
-  const attempt = new Attempt();
-  const isAllowed = $derived(isReady && !attempt.isBusy && (!name || typed === name));
+  const change = new Change();
+  const isAllowed = $derived(!invalid && !change.isBusy && (!name || typed === name));
+  let isOpen = true;
 
   onDestroy(rememberFocus());
+  onDestroy(() => (isOpen = false));
 
-  function submit(event: SubmitEvent): void {
+  async function submit(event: SubmitEvent): Promise<void> {
     event.preventDefault();
-    if (isAllowed) void attempt.run(() => act(cluster.client as Confirmed).then(close));
+    if (!isAllowed || !(await change.make(() => act(cluster.client as Confirmed))) || !isOpen) return;
+    after?.();
+    close();
   }
 </script>
 
-<dialog {@attach modal} aria-labelledby="{uid}-title" onclose={close}>
-  <form onsubmit={submit}>
+<!-- A request that was sent cannot be canceled, so the dialog stays for its answer. -->
+<dialog
+  {@attach modal}
+  aria-labelledby="{uid}-title"
+  onclose={(event) => (change.isBusy ? modal(event.currentTarget) : close())}
+>
+  <form class="stack" onsubmit={submit}>
     <h2 id="{uid}-title">{title}</h2>
-    <div class="stack">{@render children()}</div>
+    <div class="stack">
+      {#if text}<p>{text}</p>{/if}
+      {@render children?.()}
+    </div>
     {#if name}
       <Field class="mono" bind:value={typed}>Type <code>{name}</code> to confirm</Field>
     {/if}
-    {#if attempt.problem}<p class="problem" role="alert">{attempt.problem}</p>{/if}
+    {#if invalid}<p class="small warn" aria-live="polite" data-fact="invalid">{invalid}</p>{/if}
+    {#if change.problem}<p class="problem" role="alert">{change.problem}</p>{/if}
     <div class="buttons">
-      <button type="button" onclick={close}>Cancel</button>
+      <button type="button" disabled={change.isBusy} onclick={close}>Cancel</button>
       <button type="submit" class={isDanger ? "danger" : "primary"} disabled={!isAllowed}>
-        {attempt.isBusy ? "Working…" : verb}
+        {change.isBusy ? "Working…" : verb}
       </button>
     </div>
   </form>
@@ -72,11 +79,6 @@
 
   dialog::backdrop {
     background: rgb(0 0 0 / 45%);
-  }
-
-  form {
-    display: grid;
-    gap: 12px;
   }
 
   h2 {

@@ -1,6 +1,6 @@
 <!-- The frame of an item's page: a link to its list, its name, and its findings. -->
 <script lang="ts">
-  import { onMount, type Snippet } from "svelte";
+  import type { Snippet } from "svelte";
 
   import { panelOf } from "../state/panels";
   import { place } from "../state/place.svelte";
@@ -19,13 +19,6 @@
   let { domain, name, summary, actions, children }: Props = $props();
 
   const findings = $derived(problemsOf(domain, name));
-
-  // The row that led here is gone, and the keyboard focus with it.
-  onMount(() => {
-    scrollTo(0, 0);
-    if (document.activeElement !== document.body) return;
-    document.querySelector<HTMLElement>("main h1")?.focus({ preventScroll: true });
-  });
 </script>
 
 <p><a href={place.listHref}>← {panelOf(domain)!.title}</a></p>

@@ -64,7 +64,7 @@
 </script>
 
 {#if findings.length}
-  <ul aria-label="Issues" class:compact={isCompact}>
+  <ul aria-label="Issues" class="divided" class:compact={isCompact}>
     {#each keyed as { finding, key } (key)}
       {@const address = addressOf(finding)}
       {@const { namespace } = subjectOf(finding)}
@@ -151,10 +151,6 @@
     background: color-mix(in srgb, var(--bad-weak) 55%, var(--surface));
   }
 
-  li + li {
-    border-top: 1px solid var(--line);
-  }
-
   .compact li {
     padding-block: 3px 5px;
     font-size: 13px;
@@ -229,10 +225,7 @@
       white-space: normal;
     }
 
-    .found.cut {
-      white-space: normal;
-    }
-
+    .found.cut,
     .cut .process {
       white-space: normal;
     }

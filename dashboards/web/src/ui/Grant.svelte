@@ -2,20 +2,19 @@
 <script lang="ts" generics="Info, H extends Holder">
   import type { Snippet } from "svelte";
 
-  import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
-  import { records } from "../lib/systemkey";
   import { count } from "../lib/format";
+  import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
   import { holderName, ownerNote } from "../lib/holders";
+  import { records } from "../lib/systemkey";
   import { cluster } from "../state/cluster.svelte";
+  import { dialog } from "../state/dialog.svelte";
   import { href, place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
   import { session } from "../state/session.svelte";
   import Card from "./Card.svelte";
-  import Confirm from "./Confirm.svelte";
-  import Field from "./Field.svelte";
   import HandOver from "./HandOver.svelte";
-  import { problemsOf } from "./problems";
   import Queue from "./Queue.svelte";
+  import Revoke from "./Revoke.svelte";
   import SessionLink from "./SessionLink.svelte";
   import Since from "./Since.svelte";
   import TtlRing from "./TtlRing.svelte";
@@ -32,9 +31,6 @@
   let { kind, grant, details, loss }: Props = $props();
 
   const HOLDERS_SHOWN = 20;
-  /** The holder when the dialog was opened; only that holder is revoked. */
-  let losing = $state.raw<H | null>(null);
-  let reason = $state("");
   // The list has only the number of waiters; the queue is fetched here.
   const hasMore = $derived(grant.waiting > 0 || !!grant.shared?.taken);
   const detail = resource({
@@ -58,23 +54,16 @@
       : (detail.value?.shared?.holders ?? []),
   );
   const mayEnd = $derived(session.mayChange(kind.permission, grant.name));
+  const next = $derived(queue[0] ?? grant.queue[0]);
 
-  function ask(holder: H): void {
-    reason = "";
-    losing = holder;
+  function revoke(holder: H): void {
+    dialog.open(Revoke<Info, H>, { kind, grant, holder, next, loss });
   }
 </script>
 
 <Card>
-  <Queue
-    label="{kind.line ?? 'Holder and queue'} of {grant.name}"
-    {queue}
-    waiting={grant.waiting}
-    verb={kind.waiting ?? "Waiting for"}
-    nobody={kind.nobody ?? "No waiters"}
-    hasProblem={problemsOf(kind.domain, grant.name).length > 0}
-  >
-    <div class="holders">
+  <Queue {kind} {grant} {queue}>
+    <div class="holders stack">
       {#each holders.slice(0, HOLDERS_SHOWN) as holder (holder.ticket)}
         <div class="one">
           <TtlRing session={holder.session} />
@@ -125,39 +114,21 @@
     </p>
     {#if grant.holder}
       <div class="row">
-        {#if mayEnd && (kind.domain === "locks" || kind.domain === "elections") && queue[0]}
-          <HandOver domain={kind.domain} name={grant.name} holder={grant.holder} next={queue[0]} />
+        {#if mayEnd && (kind.domain === "locks" || kind.domain === "elections") && next}
+          {@const asked = { domain: kind.domain, name: grant.name, holder: grant.holder, next }}
+          <button type="button" onclick={() => dialog.open(HandOver, asked)}>Hand over…</button>
         {/if}
         {@render end(grant.holder)}
       </div>
     {/if}
   </div>
 </Card>
-{#if losing}
-  {@const holder = losing}
-  <Confirm
-    title="{kind.question} {grant.name}?"
-    verb={kind.verb}
-    name={grant.name}
-    isReady={!kind.hasReason || reason.trim() !== ""}
-    act={(client) => kind.end(client, grant.name, holder, reason.trim(), !!grant.shared)}
-    close={() => (losing = null)}
-  >
-    <p>
-      {@render loss(holder, queue[0], (grant.shared?.taken ?? 1) - 1)}
-      Writes guarded by token {holder.token} will be rejected.
-    </p>
-    {#if kind.hasReason}
-      <Field maxlength={200} bind:value={reason}>
-        Reason (sent to the client and recorded in the audit trail)
-      </Field>
-    {/if}
-  </Confirm>
-{/if}
 
 {#snippet end(holder: H)}
   {#if mayEnd}
-    <button type="button" class="danger" onclick={() => ask(holder)}>{kind.verb.split(" ")[0]}…</button>
+    <button type="button" class="danger" onclick={() => revoke(holder)}>
+      {kind.verb.split(" ")[0]}…
+    </button>
   {/if}
 {/snippet}
 
@@ -171,10 +142,7 @@
   }
 
   .holders {
-    display: grid;
     flex: 1;
-    gap: 12px;
-    min-width: 0;
   }
 
   .one {
@@ -191,6 +159,5 @@
     display: grid;
     flex: 1;
     min-width: 0;
-    overflow-wrap: anywhere;
   }
 </style>

@@ -26,7 +26,7 @@
 
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {
-    if (ending === "forced" || ending === "expired") return "bad";
+    if (ending === "forced" || ending === "expired" || ending === "failed") return "bad";
     return ending === "replaced" || ending === "closed" ? "warn" : "dim";
   }
 
@@ -39,6 +39,7 @@
       replaced: `Revoked${because}`,
       closed: `Session closed${by ? ` by ${by}` : ""}`,
       expired: "Session expired",
+      failed: "Failed",
     };
     return outcomes[ending] ?? account;
   }
@@ -57,7 +58,7 @@
       value: heldMs,
       text: (grant) => (heldMs(grant) < 1_000 ? "< 1 s" : span(heldMs(grant))),
     },
-    { title: "Token", kind: "number", width: 110, keepsLabel: true, value: ({ token }) => token, text: ({ token }) => String(token) },
+    { title: "Token", kind: "number", width: 170, keepsLabel: true, value: ({ token }) => token, text: ({ token }) => String(token) },
     { title: "Outcome", value: outcome, tone },
   ];
 </script>

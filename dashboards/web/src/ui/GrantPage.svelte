@@ -1,6 +1,6 @@
 <!-- One lock, semaphore or election, held or not: its current and past holders. -->
 <script lang="ts" generics="Info, H extends Holder">
-  import { CoordinatorError } from "coordinator-sdk/connection";
+  import { hasCode } from "coordinator-sdk/connection";
   import type { GrantDomain } from "coordinator-sdk/protocol";
   import type { ComponentProps } from "svelte";
 
@@ -30,7 +30,7 @@
         const request = { namespace: place.namespace, name, revision };
         return kind.grantOf((await cluster.client.call(`${kind.domain}.get`, request)) as Info);
       } catch (error) {
-        if (error instanceof CoordinatorError && error.code === "not_found") return null;
+        if (hasCode(error, "not_found")) return null;
         throw error;
       }
     },

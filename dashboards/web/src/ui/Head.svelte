@@ -1,6 +1,6 @@
 <!-- A page's header: title, one-line summary and actions. -->
 <script lang="ts">
-  import type { Snippet } from "svelte";
+  import { onMount, type Snippet } from "svelte";
 
   interface Props {
     title: string;
@@ -10,11 +10,19 @@
   }
 
   let { title, isName = false, summary, actions }: Props = $props();
+  let heading: HTMLElement;
+
+  // The row that led to an item is gone, and the keyboard focus with it.
+  onMount(() => {
+    if (!isName) return;
+    scrollTo(0, 0);
+    if (document.activeElement === document.body) heading.focus({ preventScroll: true });
+  });
 </script>
 
 <header>
   <div class="words">
-    <h1 class:mono={isName} tabindex="-1">{title}</h1>
+    <h1 class:mono={isName} tabindex="-1" bind:this={heading}>{title}</h1>
     {#if summary}<p class="dim">{@render summary()}</p>{/if}
   </div>
   {#if actions}<div class="row">{@render actions()}</div>{/if}

@@ -20,13 +20,11 @@
 </script>
 
 <Loaded {of}>
-  {#snippet children()}
-    {#if table.items.length}
-      <Table {...table} />
-    {:else if total}
-      <Empty>No {table.noun} matches the filter.</Empty>
-    {:else}
-      <Empty {command}>{none}</Empty>
-    {/if}
-  {/snippet}
+  {#if table.items.length}
+    <Table {...table} />
+  {:else if total}
+    <Empty>No {table.noun} matches the filter.</Empty>
+  {:else}
+    <Empty {command}>{none}</Empty>
+  {/if}
 </Loaded>

@@ -35,6 +35,8 @@
     command?: string;
     /** Whether the items belong to the whole cluster, and not to the selected namespace. */
     isOfCluster?: boolean;
+    /** Buttons beside the filter. */
+    buttons?: Snippet;
     /** The detail page; omitted if the caller handles a URL with a name. */
     detail?: Snippet<[T]>;
   }
@@ -50,6 +52,7 @@
     none,
     command = "",
     isOfCluster = false,
+    buttons,
     detail,
   }: Props = $props();
 
@@ -66,16 +69,14 @@
   <Detail {domain} name={place.name}>
     <Card>
       <Loaded {of}>
-        {#snippet children()}
-          <Empty>The {noun} “{place.name}” {place.isPast ? "did not exist at this revision" : "does not exist"}.</Empty>
-        {/snippet}
+        <Empty>The {noun} “{place.name}” {place.isPast ? "did not exist at this revision" : "does not exist"}.</Empty>
       </Loaded>
     </Card>
   </Detail>
 {:else}
   <Head {title}>
     {#snippet summary()}{#if of.value}{about}{/if}{/snippet}
-    {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{/snippet}
+    {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{@render buttons?.()}{/snippet}
   </Head>
   <Card>
     <List

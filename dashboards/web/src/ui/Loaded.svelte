@@ -1,4 +1,4 @@
-<!-- A resource's data, or its state: loading, failed or stale. -->
+<!-- A resource's data, or its state: loading or failed. -->
 <script lang="ts" generics="T">
   import { CoordinatorError } from "coordinator-sdk/connection";
   import type { Snippet } from "svelte";
@@ -12,7 +12,7 @@
 </script>
 
 {#if of.error}
-  <div class="failed" role="alert">
+  <div class="failed row between" role="alert">
     <p>
       {#if refusal?.code === "permission_denied"}
         You do not have permission to view this: {refusal.message}
@@ -29,7 +29,7 @@
   </div>
 {/if}
 {#if of.value !== undefined}
-  <div class="content" class:stale={!of.isFresh}>{@render children(of.value)}</div>
+  <div class="content">{@render children(of.value)}</div>
 {:else if !of.error}
   <div class="waiting" aria-busy="true">
     <span class="visually-hidden">Loading</span>
@@ -43,10 +43,6 @@
   }
 
   .failed {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    justify-content: space-between;
     gap: 8px;
     padding: 10px 12px;
     border-radius: 6px;

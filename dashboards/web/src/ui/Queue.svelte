@@ -1,35 +1,31 @@
 <!-- A holder, followed by its waiters in queue order. -->
-<script lang="ts">
+<script lang="ts" generics="Info, H extends Holder">
   import type { Snippet } from "svelte";
 
-  import type { Waiter } from "../lib/grants";
+  import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
   import { count } from "../lib/format";
   import { holderName, ownerNote } from "../lib/holders";
+  import { problemsOf } from "./problems";
   import Since from "./Since.svelte";
 
   interface Props {
-    label: string;
+    kind: Kind<Info, H>;
+    grant: Grant<H>;
     queue: Waiter[];
-    /** The number of waiters, even if they are not listed. */
-    waiting: number;
-    verb: string;
-    nobody: string;
-    /** Whether the holder has a finding. */
-    hasProblem: boolean;
     /** The holder. */
     children: Snippet;
   }
 
-  let { label, queue, waiting, verb, nobody, hasProblem, children }: Props = $props();
+  let { kind, grant, queue, children }: Props = $props();
 
   const STEP = 11;
   let limit = $state(STEP);
-  const left = $derived(Math.max(waiting, queue.length) - Math.min(limit, queue.length));
+  const left = $derived(Math.max(grant.waiting, queue.length) - Math.min(limit, queue.length));
 </script>
 
 <div>
-  <ol aria-label={label}>
-    <li class="first" class:problem={hasProblem}>{@render children()}</li>
+  <ol aria-label="{kind.line ?? 'Holder and queue'} of {grant.name}">
+    <li class="first" class:problem={problemsOf(kind.domain, grant.name).length > 0}>{@render children()}</li>
     {#each queue.slice(0, limit) as waiter, at (waiter.ticket)}
       <li class="waiter" data-place={at + 1}>
         <span class="place mono" aria-label="position {at + 1}">{at + 1}</span>
@@ -37,13 +33,13 @@
           <strong class="name">{holderName(waiter)}</strong>
           {#if ownerNote(waiter)}<span class="small dim">Owner: <span class="name">{ownerNote(waiter)}</span></span>{/if}
           <span class="small dim">
-            {verb} <Since ms={waiter.since_ms} />
+            {kind.waiting ?? "Waiting for"} <Since ms={waiter.since_ms} />
             {#if waiter.reason}· {waiter.reason}{/if}
           </span>
         </span>
       </li>
     {:else}
-      {#if !waiting}<li class="nobody dim">{nobody}</li>{/if}
+      {#if !grant.waiting}<li class="nobody dim">{kind.nobody ?? "No waiters"}</li>{/if}
     {/each}
     {#if left > 0}
       <li class="more">
@@ -97,10 +93,6 @@
     border-style: dashed;
   }
 
-  .who strong {
-    color: var(--fg);
-  }
-
   .more {
     border: 0;
   }
@@ -118,7 +110,6 @@
   .who {
     display: grid;
     min-width: 0;
-    overflow-wrap: anywhere;
   }
 
   /* Wide enough for the next waiter beside the holder. */

@@ -7,12 +7,11 @@
   import { read } from "../state/resource.svelte";
   import List from "./List.svelte";
   import OnlyThisMember from "./OnlyThisMember.svelte";
-  import type { Column } from "./table";
+  import { lagColumn, type Column } from "./table";
 
   let { topic = "" }: { topic?: string } = $props();
 
   const POSITIONS = 4;
-  const LAG = 1_000;
   const answer = read("topics.subscribers", () => ({ topic }), { everyMs: 2_000 });
 
   const COLUMNS: Column<SubscriptionInfo>[] = [
@@ -24,14 +23,7 @@
     },
     { title: "Subscriber", value: ({ name, peer }) => name || peer },
     { title: "Positions", cell: positions },
-    {
-      title: "Lag (messages)",
-      kind: "number",
-      width: 130,
-      value: ({ lag }) => lag,
-      text: ({ lag }) => `${lag > LAG ? "▲ " : ""}${count(lag)}`,
-      tone: ({ lag }) => (lag > LAG ? "warn" : ""),
-    },
+    lagColumn("messages"),
   ];
 </script>
 
@@ -54,7 +46,6 @@
   of={answer}
   items={answer.value?.subscriptions.toSorted((a, b) => b.lag - a.lag) ?? []}
   columns={COLUMNS}
-  keyOf={(_, index) => index}
   label="Subscriptions"
   noun="subscription"
   none="No subscribers are connected to this member."

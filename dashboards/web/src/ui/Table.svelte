@@ -20,7 +20,8 @@
     label: string;
     /** The noun for one row, which also tells the page's tables apart in the URL. */
     noun: string;
-    keyOf: (item: T, index: number) => string | number;
+    /** Identifies a row; by default, its position does. */
+    keyOf?: (item: T) => string | number;
     /** The address of a row's detail page. */
     href?: (item: T) => string;
     /** A row's findings. By default, rows with findings come first. */
@@ -114,7 +115,7 @@
       </tr>
     </thead>
     <tbody>
-      {#each rows as item, index (keyOf(item, index))}
+      {#each rows as item, index (keyOf ? keyOf(item) : index)}
         {@const findings = problems?.(item) ?? []}
         <!-- The link in the first cell serves the keyboard. -->
         <tr data-severity={severityOf(findings) || undefined} onclick={(event) => open(event, item)}>

@@ -13,6 +13,7 @@ const LABELS: Record<string, string> = {
   election_failing: "Failing",
   consumer_stalled: "Stalled",
   backlog_growing: "Falling behind",
+  backlog_filling: "Filling its topic",
   dead_letters: "New dead letters",
   schedule_failing: "Failing",
   schedule_missed: "Missed runs",

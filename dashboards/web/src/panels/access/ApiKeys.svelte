@@ -2,25 +2,24 @@
   import type { ApiKeyInfo } from "coordinator-sdk/protocol";
 
   import { shellWord } from "../../lib/format";
+  import { dialog } from "../../state/dialog.svelte";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import { moment } from "../../state/times.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
-  import Table from "../../ui/Table.svelte";
   import type { Column } from "../../ui/table";
+  import Table from "../../ui/Table.svelte";
   import NewApiKey from "./NewApiKey.svelte";
 
   /** Show the keys of one user; empty for all users. */
   let { user = "" }: { user?: string } = $props();
 
   const answer = read("api_keys.list", () => ({ user }), { everyMs: 3_000 });
-  let isMaking = $state(false);
-  let revoked = $state.raw<ApiKeyInfo | null>(null);
   const may = $derived(session.mayChange("auth:admin"));
 
   const COLUMNS: Column<ApiKeyInfo>[] = [
@@ -42,12 +41,26 @@
   function isExpired({ expires_ms }: ApiKeyInfo): boolean {
     return expires_ms > 0 && expires_ms < ticking.now;
   }
+
+  function revoke({ key, label }: ApiKeyInfo): void {
+    ask({
+      title: "Revoke this API key?",
+      verb: "Revoke key",
+      name: key,
+      text: `The key${label && ` “${label}”`} will stop working immediately, and its open streams will be closed. Programs that use it will need a new key.`,
+      act: async (client) => {
+        await client.call("api_keys.revoke", { key });
+        answer.reload();
+        return `The API key ${key} was revoked.`;
+      },
+    });
+  }
 </script>
 
 {#snippet owner({ user }: ApiKeyInfo)}<a class="name" href={href("access", ["user", user])}>{user}</a>{/snippet}
 {#snippet actions(apiKey: ApiKeyInfo)}
   {#if may}
-    <button type="button" class="small danger" onclick={() => (revoked = apiKey)}>
+    <button type="button" class="small danger" onclick={() => revoke(apiKey)}>
       Revoke…<span class="visually-hidden"> {apiKey.label || apiKey.key}</span>
     </button>
   {/if}
@@ -55,7 +68,9 @@
 
 <Card title="API keys">
   {#snippet aside()}
-    {#if may && user}<button type="button" class="small" onclick={() => (isMaking = true)}>New API key…</button>{/if}
+    {#if may && user}
+      <button type="button" class="small" onclick={() => dialog.open(NewApiKey, { user, done: answer.reload })}>New API key…</button>
+    {/if}
   {/snippet}
   <Loaded of={answer}>
     {#snippet children({ keys })}
@@ -69,21 +84,3 @@
     {/snippet}
   </Loaded>
 </Card>
-{#if isMaking}<NewApiKey {user} close={() => ((isMaking = false), answer.reload())} />{/if}
-{#if revoked}
-  <Confirm
-    title="Revoke this API key?"
-    verb="Revoke key"
-    name={revoked.key}
-    act={async (client) => {
-      await client.call("api_keys.revoke", { key: revoked!.key });
-      answer.reload();
-    }}
-    close={() => (revoked = null)}
-  >
-    <p>
-      The key{revoked.label ? ` “${revoked.label}”` : ""} will stop working immediately, and its open streams
-      will be closed. Programs that use it will need a new key.
-    </p>
-  </Confirm>
-{/if}

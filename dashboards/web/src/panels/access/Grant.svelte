@@ -1,11 +1,12 @@
 <script lang="ts">
-  import { rangeBelow, utf8 } from "../../lib/bytes";
-  import { cluster } from "../../state/cluster.svelte";
+  import { base64Of, rangeBelow, utf8 } from "../../lib/bytes";
+  import type { Confirmed } from "../../lib/destructive";
+  import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
-  import { ACCESS, RIGHTS } from "./rights";
+  import { ACCESS, rangeOf, RIGHTS } from "./rights";
 
-  let { role, close }: { role: string; close: () => void } = $props();
+  let { role, done, close }: { role: string; done: () => void; close: () => void } = $props();
   const uid = $props.id();
 
   const KEYS = "keys";
@@ -13,20 +14,39 @@
   let access = $state<keyof typeof ACCESS>("read");
   let key = $state("");
   let isPrefix = $state(true);
-  let namespace = $state("*");
-  let name = $state("*");
-  const isReady = $derived(action !== KEYS || isPrefix || key !== "");
+  let isAll = $state(false);
+  let namespace = $state("");
+  let name = $state("");
+  /** The list of permissions writes a prefix with a `*`, so the form accepts that too. */
+  const prefix = $derived(key.replace(/\*$/, ""));
+  const invalid = $derived.by(() => {
+    if (action !== KEYS) return !(namespace && name) && "Enter a namespace and a name, or * for all.";
+    if (isAll) return "";
+    if (!prefix) return "A key is required, unless you select “All keys”.";
+    return !isPrefix && prefix !== key && "To grant a prefix, select “Include all keys with this prefix”.";
+  });
 
-  function act(): Promise<unknown> {
-    if (action !== KEYS) {
-      return cluster.client.call("roles.grant", { role, domain: { action, namespace, name } });
+  async function act(client: Confirmed): Promise<string> {
+    const { keys, domains } = await client.call("roles.get", { role });
+    let granted = action;
+    if (action === KEYS) {
+      const right = { access, ...(isAll || isPrefix ? rangeBelow(utf8(isAll ? "" : prefix)) : { key }) };
+      // As in etcd, a grant would replace the access that the role has to the same keys.
+      const same = keys.find((each) => (["key", "range_end"] as const).every((end) => base64Of(each, end) === base64Of(right, end)));
+      requireEffect(!same, `${role} can already ${same && ACCESS[same.access]} these keys; to change that, revoke it first`);
+      await client.call("roles.grant", { role, key: right });
+      granted = `${ACCESS[access]} access to ${rangeOf(right)}`;
+    } else {
+      const has = domains.some((each) => each.action === action && each.namespace === namespace && each.name === name);
+      requireEffect(!has, `${role} already has this permission`);
+      await client.call("roles.grant", { role, domain: { action, namespace, name } });
     }
-    const range = isPrefix ? rangeBelow(utf8(key)) : { key };
-    return cluster.client.call("roles.grant", { role, key: { access, ...range } });
+    done();
+    return `The role ${role} was granted ${granted}.`;
   }
 </script>
 
-<Confirm title="Grant a permission to {role}" verb="Grant" isDanger={false} {isReady} {act} {close}>
+<Confirm title="Grant a permission to {role}" verb="Grant" isDanger={false} {invalid} {act} {close}>
   <label for="{uid}-action">Action</label>
   <select id="{uid}-action" bind:value={action}>
     <option value={KEYS}>Key access</option>
@@ -37,8 +57,9 @@
     <select id="{uid}-access" bind:value={access}>
       {#each Object.entries(ACCESS) as [value, words] (value)}<option {value}>{words}</option>{/each}
     </select>
-    <Field class="mono" bind:value={key}>Key</Field>
-    <label><input type="checkbox" bind:checked={isPrefix} /> Include all keys with this prefix</label>
+    <Field class="mono" disabled={isAll} bind:value={key}>Key</Field>
+    <label><input type="checkbox" disabled={isAll} bind:checked={isPrefix} /> Include all keys with this prefix</label>
+    <label><input type="checkbox" bind:checked={isAll} /> All keys</label>
   {:else}
     <Field class="mono" bind:value={namespace}>
       Namespace (end with <code>*</code> to match a prefix)

@@ -1,59 +1,100 @@
 <script lang="ts">
-  import { Attempt } from "../../state/attempt.svelte";
+  import { Change, requireEffect } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
+  import { dialog } from "../../state/dialog.svelte";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
-  import Field from "../../ui/Field.svelte";
   import Head from "../../ui/Head.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import ApiKeys from "./ApiKeys.svelte";
+  import Password from "./Password.svelte";
 
   let { name }: { name: string } = $props();
   const uid = $props.id();
 
   const user = read("users.get", () => ({ user: name }), { everyMs: 3_000 });
   const roles = read("roles.list", undefined, { everyMs: 10_000 });
-  let dialog = $state<"" | "delete" | "password">("");
-  let password = $state("");
-  let revoked = $state("");
   let granted = $state("");
-  const attempt = new Attempt();
+  const change = new Change();
+  /** While authentication is on, the cluster keeps the user root and its role. */
+  const isProtected = $derived(name === "root" && session.isOn);
   const may = $derived(session.mayChange("auth:admin"));
   const others = $derived(
     (roles.value?.roles ?? []).filter((role) => !user.value?.roles.includes(role)),
   );
 
-  async function change(done: Promise<unknown>): Promise<void> {
-    await attempt.run(() => done);
+  async function grant(): Promise<string> {
+    const request = { user: name, role: granted };
+    const { roles } = await cluster.client.call("users.get", { user: name });
+    requireEffect(!roles.includes(request.role), `${name} already has the role ${request.role}`);
+    await cluster.client.call("users.grant_role", request);
+    granted = "";
     user.reload();
+    return `The user ${request.user} was granted the role ${request.role}.`;
+  }
+
+  function revoke(role: string): void {
+    ask({
+      title: `Revoke the role ${role} from ${name}?`,
+      verb: "Revoke role",
+      text: "The user will lose this role immediately. Streams that depend on its permissions will be closed.",
+      act: async (client) => {
+        await client.call("users.revoke_role", { user: name, role });
+        user.reload();
+        return `The role ${role} was revoked from ${name}.`;
+      },
+    });
+  }
+
+  function changePassword(): void {
+    dialog.open(Password, {
+      title: `Change the password for ${name}`,
+      verb: "Change password",
+      text: "The user's existing tokens will stop working.",
+      label: "New password",
+      act: (client, password) =>
+        client.call("users.change_password", { user: name, password }).then(() => `The password of ${name} was changed.`),
+    });
+  }
+
+  function remove(): void {
+    ask({
+      title: `Delete the user ${name}?`,
+      verb: "Delete user",
+      name,
+      text: "The user's password, tokens and API keys will stop working immediately, and the user's open streams will be closed. Anything that the user holds will be released when the user's sessions expire.",
+      act: (client) => client.call("users.delete", { user: name }).then(() => `The user ${name} was deleted.`),
+      after: () => place.go("access"),
+    });
   }
 </script>
 
 <p><a href={place.listHref}>← Access</a></p>
 <Head title={name} isName>
   {#snippet summary()}
-    {user.value?.no_password ? "This user has no password and logs in with a certificate or an API key." : "User"}
+    {user.value?.no_password ? "This user has no password and logs in with a certificate or an API key." : "User."}
+    {#if isProtected}It cannot be deleted, or lose the role <code>root</code>, while authentication is on.{/if}
   {/snippet}
   {#snippet actions()}
     {#if may && user.value}
-      <button type="button" onclick={() => (dialog = "password")}>Change password…</button>
-      <button type="button" class="danger" onclick={() => (dialog = "delete")}>Delete…</button>
+      <button type="button" onclick={changePassword}>Change password…</button>
+      {#if !isProtected}<button type="button" class="danger" onclick={remove}>Delete…</button>{/if}
     {/if}
   {/snippet}
 </Head>
 <Card title="Roles">
-  {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}
+  {#if change.problem}<p class="bad" role="alert">{change.problem}</p>{/if}
   <Loaded of={user}>
     {#snippet children(info)}
       <ul>
         {#each info.roles as role (role)}
           <li class="row between">
             <a class="name" href={href("access", ["role", role])}>{role}</a>
-            {#if may}
-              <button type="button" class="small" onclick={() => (revoked = role)}>
+            {#if may && !(isProtected && role === "root")}
+              <button type="button" class="small" onclick={() => revoke(role)}>
                 Revoke…<span class="visually-hidden"> {role}</span>
               </button>
             {/if}
@@ -69,12 +110,7 @@
             <option value="">Select a role</option>
             {#each others as role (role)}<option value={role}>{role}</option>{/each}
           </select>
-          <button
-            type="button"
-            disabled={!granted}
-            onclick={() => change(cluster.client.call("users.grant_role", { user: name, role: granted })).then(() => (granted = ""))}
-            >Grant</button
-          >
+          <button type="button" disabled={!granted || change.isBusy} onclick={() => change.make(grant)}>Grant</button>
         </div>
       {/if}
       {#if info.certificate_names.length}
@@ -84,56 +120,11 @@
   </Loaded>
 </Card>
 <ApiKeys user={name} />
-{#if dialog === "delete"}
-  <Confirm
-    title="Delete the user {name}?"
-    verb="Delete user"
-    {name}
-    act={async (client) => {
-      await client.call("users.delete", { user: name });
-      place.go("access");
-    }}
-    close={() => (dialog = "")}
-  >
-    <p>
-      The user's password, tokens and API keys will stop working immediately, and the user's open streams will
-      be closed. Anything that the user holds will be released when the user's sessions expire.
-    </p>
-  </Confirm>
-{:else if dialog === "password"}
-  <Confirm
-    title="Change the password for {name}"
-    verb="Change password"
-    isDanger={false}
-    isReady={password !== ""}
-    act={async (client) => {
-      await client.call("users.change_password", { user: name, password });
-      password = "";
-    }}
-    close={() => (dialog = "")}
-  >
-    <p>The user's existing tokens will stop working.</p>
-    <Field type="password" autocomplete="new-password" bind:value={password}>New password</Field>
-  </Confirm>
-{:else if revoked}
-  <Confirm
-    title="Revoke the role {revoked} from {name}?"
-    verb="Revoke role"
-    act={(client) => client.call("users.revoke_role", { user: name, role: revoked }).then(() => user.reload())}
-    close={() => (revoked = "")}
-  >
-    <p>The user will lose this role immediately. Streams that depend on its permissions will be closed.</p>
-  </Confirm>
-{/if}
 
 <style>
   ul {
     display: grid;
     gap: 6px;
     margin: 0 0 12px;
-  }
-
-  select {
-    width: auto;
   }
 </style>

@@ -1,6 +1,6 @@
 /** Formatting of permissions. */
 
-import { ACTIONS, type KeyPermission } from "coordinator-sdk/protocol";
+import { ACTIONS, type KeyPermissionParams } from "coordinator-sdk/protocol";
 
 import { base64Of, bytesOf, fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "../../lib/bytes";
 
@@ -14,12 +14,12 @@ export const RIGHTS = ACTIONS.flatMap((action, at) => {
 });
 
 /** Describe the range of a key permission. */
-export function rangeOf(right: KeyPermission): string {
+export function rangeOf(right: KeyPermissionParams): string {
   const key = bytesOf(right, "key");
   const end = base64Of(right, "range_end");
   const name = shown(key);
-  if (!end) return name;
-  if (end === UNBOUNDED) return name ? `${name} and all later keys` : "all keys";
+  if (!end) return name.endsWith("*") ? `${name} (this key only)` : name;
+  if (end === UNBOUNDED) return name && toBase64(key) !== UNBOUNDED ? `${name} and all later keys` : "all keys";
   const isPrefix = name && toBase64(prefixEnd(key)) === end;
   return isPrefix ? `${name}*` : `${name} up to ${shown(fromBase64(end))}`;
 }

@@ -1,25 +1,27 @@
 <script lang="ts">
+  import type { Confirmed } from "../../lib/destructive";
   import { plural } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
 
-  let { voters, close }: { voters: number; close: () => void } = $props();
+  let { voters, done, close }: { voters: number; done: () => void; close: () => void } = $props();
 
   let name = $state("");
   let urls = $state("");
   let kind = $state<"ready" | "learner">("ready");
   const peers = $derived(urls.split(/[\s,]+/).filter(Boolean));
 
-  function act(): Promise<unknown> {
-    return cluster.client.call("members.add", {
+  async function act(client: Confirmed): Promise<string> {
+    await client.call("members.add", {
       ...{ peer_urls: peers, name: name.trim(), is_learner: true },
       promote_when_ready: kind === "ready",
     });
+    done();
+    return "The member was added, and can be started.";
   }
 </script>
 
-<Confirm title="Add a member" verb="Add member" isDanger={false} isReady={peers.length > 0} {act} {close}>
+<Confirm title="Add a member" verb="Add member" isDanger={false} invalid={!peers.length && "Enter a peer URL."} {act} {close}>
   <p>
     After you add the member, start it with <code>--join</code>, or with an empty data directory and
     <code>--initial-cluster-state existing</code>. It will join as a learner, which receives all data but does not

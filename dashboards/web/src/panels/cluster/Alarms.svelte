@@ -1,11 +1,12 @@
 <script lang="ts">
   import type { Alarm } from "coordinator-sdk/protocol";
 
+  import { requireEffect } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Loaded from "../../ui/Loaded.svelte";
 
   const MEANING: Record<string, string> = {
@@ -13,8 +14,22 @@
     CORRUPT: "The members' data differs. Compare the members before you clear this alarm.",
   };
   const alarms = read("alarms.list", undefined, { key: () => cluster.own?.alarms, everyMs: 3_000 });
-  let ended = $state.raw<Alarm | null>(null);
-  const may = $derived(session.canChange && session.may("cluster:admin"));
+  const may = $derived(session.mayChange("cluster:admin"));
+
+  function clear({ member, alarm }: Alarm): void {
+    ask({
+      title: `Clear the ${alarm} alarm?`,
+      verb: "Clear alarm",
+      name: alarm,
+      text: "The cluster will accept the requests that this alarm is blocking. The alarm will be raised again if its cause persists.",
+      act: async (client) => {
+        const cleared = await client.call("alarms.disarm", { member, alarm });
+        alarms.reload();
+        requireEffect(cleared.alarms.length, "the alarm had already been cleared");
+        return `The ${alarm} alarm was cleared.`;
+      },
+    });
+  }
 </script>
 
 <Card title="Alarms">
@@ -28,7 +43,7 @@
                 <strong class="bad"><span aria-hidden="true">▲</span> {alarm.alarm}</strong>
                 on member <code>{cluster.memberName(alarm.member)}</code>. {MEANING[alarm.alarm] ?? ""}
               </span>
-              {#if may}<button type="button" class="small" onclick={() => (ended = alarm)}>Clear…</button>{/if}
+              {#if may}<button type="button" class="small" onclick={() => clear(alarm)}>Clear…</button>{/if}
             </li>
           {/each}
         </ul>
@@ -38,20 +53,6 @@
     {/snippet}
   </Loaded>
 </Card>
-{#if ended}
-  <Confirm
-    title="Clear the {ended.alarm} alarm?"
-    verb="Clear alarm"
-    name={ended.alarm}
-    act={async (client) => {
-      await client.call("alarms.disarm", { member: ended!.member, alarm: ended!.alarm });
-      alarms.reload();
-    }}
-    close={() => (ended = null)}
-  >
-    <p>The cluster will accept the requests that this alarm is blocking. The alarm will be raised again if its cause persists.</p>
-  </Confirm>
-{/if}
 
 <style>
   ul {

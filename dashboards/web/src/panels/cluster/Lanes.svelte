@@ -183,16 +183,8 @@
   }
 
   .legend {
-    display: flex;
-    flex-wrap: wrap;
     gap: 4px 16px;
     margin-top: 8px;
-  }
-
-  .legend span {
-    display: inline-flex;
-    align-items: center;
-    gap: 6px;
   }
 
   .legend i {

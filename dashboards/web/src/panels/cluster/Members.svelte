@@ -2,29 +2,27 @@
   import type { MemberInfo } from "coordinator-sdk/protocol";
 
   import type { Confirmed } from "../../lib/destructive";
-  import { isReached, logSystem } from "../../lib/standing";
   import { count, inOrder, plural } from "../../lib/format";
+  import { isReached, logSystem } from "../../lib/standing";
+  import { requireEffect } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
+  import { dialog } from "../../state/dialog.svelte";
   import { health } from "../../state/health.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Add from "./Add.svelte";
-
-  type Act = "promote" | "remove" | "lead";
 
   const members = read("cluster.members", undefined, {
     // Reload when the term or the number of members changes.
     key: () => [cluster.sample?.term, cluster.sample?.members.length],
     everyMs: 3_000,
   });
-  let isAdding = $state(false);
-  let chosen = $state.raw<{ act: Act; member: MemberInfo } | null>(null);
   const system = $derived(cluster.sample ? logSystem(cluster.sample) : "");
   /** Replicas of a shared log come and go by themselves. */
-  const mayChange = $derived(session.canChange && !system && session.may("cluster:admin"));
+  const mayChange = $derived(!system && session.mayChange("cluster:admin"));
   const voters = $derived((members.value?.members ?? []).filter((member) => !member.is_learner).length);
 
   const standings = $derived(cluster.sample?.members ?? []);
@@ -39,28 +37,44 @@
     return Math.floor(number / 2) + 1;
   }
 
-  const ACTS: Record<Act, { verb: string; call: (client: Confirmed, member: string) => Promise<unknown> }> = {
-    promote: {
-      verb: "Promote",
-      call: (client, member) => client.call("members.promote", { member }),
-    },
-    remove: { verb: "Remove", call: (client, member) => client.call("members.remove", { member }) },
-    lead: {
-      verb: "Transfer leadership",
-      call: (client, member) => client.call("cluster.move_leader", { member }),
-    },
-  };
+  function confirm(member: MemberInfo, verb: string, text: string, act: (client: Confirmed) => Promise<string>): void {
+    const title = `${verb}${verb.includes(" ") ? " to" : ""} member “${named(member)}”?`;
+    ask({ title, verb, text, name: named(member), isDanger: verb === "Remove", act: (client) => act(client).finally(members.reload) });
+  }
 
-  async function act(client: Confirmed): Promise<void> {
-    await ACTS[chosen!.act].call(client, chosen!.member.member);
-    members.reload();
+  function promote(member: MemberInfo): void {
+    const text = `The learner will become a voter, and a quorum will then require ${count(quorum(voters + 1))} of ${count(voters + 1)} voters. The promotion will be rejected if the learner has not caught up.`;
+    confirm(member, "Promote", text, async (client) => {
+      await client.call("members.promote", { member: member.member });
+      return `Member ${named(member)} was promoted.`;
+    });
+  }
+
+  function makeLeader(member: MemberInfo): void {
+    const text = `The leader will pause writes until member ${named(member)} has caught up, and then transfer leadership. Writes will be delayed briefly, but none will be lost.`;
+    confirm(member, "Transfer leadership", text, async (client) => {
+      const { former, leader } = await client.call("cluster.move_leader", { member: member.member });
+      requireEffect(former !== leader, `member ${named(member)} is already the leader`);
+      return `Member ${named(member)} has become the leader.`;
+    });
+  }
+
+  function remove(member: MemberInfo): void {
+    const left = voters > 1 ? `A quorum will then require ${count(quorum(voters - 1))} of ${plural(voters - 1, "voter")}.` : "This member is the only voter.";
+    const text = `The member will be removed permanently. Its process will stop, and its ID cannot be reused. To reuse the machine, add it as a new member with an empty data directory. ${member.is_learner ? "" : left}`;
+    confirm(member, "Remove", text, async (client) => {
+      await client.call("members.remove", { member: member.member });
+      return `Member ${named(member)} was removed.`;
+    });
   }
 </script>
 
 <Card title="Members">
   {#snippet aside()}
     {#if system}{plural(voters, "replica")} on {system}{:else}{plural(voters, "voter")}, quorum of {quorum(voters)}{/if}
-    {#if mayChange}<button type="button" class="small" onclick={() => (isAdding = true)}>Add member…</button>{/if}
+    {#if mayChange}
+      <button type="button" class="small" onclick={() => dialog.open(Add, { voters, done: members.reload })}>Add member…</button>
+    {/if}
   {/snippet}
   <Loaded of={members}>
     {#snippet children({ members: all })}
@@ -106,15 +120,15 @@
                 {#if mayChange}
                   <span class="row acts">
                     {#if member.is_learner}
-                      <button type="button" class="small" onclick={() => (chosen = { act: "promote", member })}>
+                      <button type="button" class="small" onclick={() => promote(member)}>
                         Promote…
                       </button>
                     {:else if !leads && answers && cluster.hasLeader}
-                      <button type="button" class="small" onclick={() => (chosen = { act: "lead", member })}>
+                      <button type="button" class="small" onclick={() => makeLeader(member)}>
                         Make leader…
                       </button>
                     {/if}
-                    <button type="button" class="small danger" onclick={() => (chosen = { act: "remove", member })}>
+                    <button type="button" class="small danger" onclick={() => remove(member)}>
                       Remove…
                     </button>
                   </span>
@@ -127,41 +141,6 @@
     {/snippet}
   </Loaded>
 </Card>
-{#if isAdding}<Add {voters} close={() => ((isAdding = false), members.reload())} />{/if}
-{#if chosen}
-  <Confirm
-    title="{ACTS[chosen.act].verb} {chosen.act === 'lead' ? 'to ' : ''}member “{named(chosen.member)}”?"
-    verb={ACTS[chosen.act].verb}
-    name={named(chosen.member)}
-    isDanger={chosen.act === "remove"}
-    {act}
-    close={() => (chosen = null)}
-  >
-    {#if chosen.act === "promote"}
-      <p>
-        The learner will become a voter, and a quorum will then require {count(quorum(voters + 1))} of
-        {count(voters + 1)} voters. The promotion will be rejected if the learner has not caught up.
-      </p>
-    {:else if chosen.act === "lead"}
-      <p>
-        The leader will pause writes until member <strong class="name">{named(chosen.member)}</strong> has caught up,
-        and then transfer leadership. Writes will be delayed briefly, but none will be lost.
-      </p>
-    {:else}
-      <p>
-        The member will be removed permanently. Its process will stop, and its ID cannot be reused. To
-        reuse the machine, add it as a new member with an empty data directory.
-        {#if !chosen.member.is_learner}
-          {#if voters > 1}
-            A quorum will then require {count(quorum(voters - 1))} of {plural(voters - 1, "voter")}.
-          {:else}
-            This member is the only voter.
-          {/if}
-        {/if}
-      </p>
-    {/if}
-  </Confirm>
-{/if}
 
 <style>
   @media (min-width: 641px) {

@@ -1,15 +1,34 @@
 <script lang="ts">
   import { plural, size, span } from "../../lib/format";
+  import { storedLogin } from "../../lib/login";
+  import { Change } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
 
+  const PATH = "/v1/maintenance/snapshot";
+  const change = new Change();
   const may = $derived(!session.isOn || session.isRoot);
-  const members = $derived(cluster.sample?.members ?? []);
   /** The leader's report on scheduled backups. */
-  const scheduled = $derived(
-    members.find(({ member }) => member.member === cluster.sample?.leader)?.status?.backup,
-  );
+  const scheduled = $derived(cluster.leader?.status?.backup);
+
+  /** Download by script, because a link cannot send a token. */
+  async function download(): Promise<string> {
+    const answer = await cluster.client.get(PATH);
+    const link = document.createElement("a");
+    link.download = /filename="(.+?)"/.exec(answer.headers.get("content-disposition") ?? "")?.[1] ?? "snapshot.db";
+    link.href = URL.createObjectURL(await answer.blob());
+    link.click();
+    URL.revokeObjectURL(link.href);
+    return "The snapshot was downloaded.";
+  }
+
+  /** Without a token, the browser itself streams the file to disk. */
+  function intercept(event: MouseEvent): void {
+    if (!storedLogin() && event.detail < 2) return;
+    event.preventDefault();
+    if (event.detail < 2) void change.make(download);
+  }
 </script>
 
 <Card title="Snapshot">
@@ -29,7 +48,12 @@
       </p>
     {/if}
     {#if may && cluster.acceptsWrites}
-      <div><a class="button" href="/v1/maintenance/snapshot" download>Download a snapshot</a></div>
+      <div>
+        <a class="button" href={cluster.origin + PATH} target="_blank" download onclick={intercept}>
+          {change.isBusy ? "Downloading…" : "Download a snapshot"}
+        </a>
+      </div>
     {/if}
+    {#if change.problem}<p class="bad" role="alert">The download failed: {change.problem}</p>{/if}
   </div>
 </Card>

@@ -1,9 +1,21 @@
-/** Reads a range that may have more keys than one answer holds. */
+/** Reads the keys of configuration documents. */
 
 import type { RangeResult } from "coordinator-sdk/protocol";
 
-import { bytesOf, toBase64, type KeyRange } from "../../lib/bytes";
+import { bytesOf, rangeBelow, toBase64, utf8, type KeyRange } from "../../lib/bytes";
+import { folderOf } from "../../lib/config";
 import { cluster } from "../../state/cluster.svelte";
+import { session } from "../../state/session.svelte";
+
+/** The keys of all documents of a namespace. */
+export function keysOf(namespace: string): Required<KeyRange> {
+  return rangeBelow(utf8(folderOf(namespace)));
+}
+
+/** The parts of them that the user may read. */
+export function readableKeysOf(namespace: string): KeyRange[] {
+  return session.readableIn(keysOf(namespace));
+}
 
 /** Read all keys of a range at one revision; 0 is the present. */
 export async function readAll(range: KeyRange, revision: number): Promise<RangeResult> {

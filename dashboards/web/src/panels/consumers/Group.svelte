@@ -3,19 +3,22 @@
   import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
 
   import { count, plural, span } from "../../lib/format";
+  import { requireEffect } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
+  import { dialog } from "../../state/dialog.svelte";
   import { place } from "../../state/place.svelte";
   import { read, resource } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Chart from "../../ui/Chart.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Detail from "../../ui/Detail.svelte";
   import { problemsOf } from "../../ui/problems";
   import Since from "../../ui/Since.svelte";
   import { backlogOf, describeBacklog, POLL_MS, trendOf, type Sample } from "./backlog";
   import Connected from "./Connected.svelte";
+  import { requireSame } from "./identity";
   import InFlight from "./InFlight.svelte";
   import Letters from "./Letters.svelte";
   import Positions from "./Positions.svelte";
@@ -49,12 +52,27 @@
   const activity = read("consumers.activity", () => ({ name }), { everyMs: POLL_MS });
   const trend = $derived(trendOf(samples));
   const isBehind = $derived(problemsOf("consumers", name).some(({ kind }) => kind !== "dead_letters"));
-  let dialog = $state<"" | "settings" | "delete">("");
   const headers = $derived(
     Object.entries(group.headers)
       .map(([name, value]) => `${name}=${value}`)
       .join(", "),
   );
+
+  function remove(shown: ConsumerGroupInfo): void {
+    const { namespace, name, dead } = shown;
+    ask({
+      title: `Delete ${name}?`,
+      verb: "Delete consumer group",
+      name,
+      text: `This deletes the group, its positions and ${plural(dead, "dead letter")}. Its consumers will receive an error. The messages will remain in their topics.`,
+      act: async (client) => {
+        await requireSame(shown);
+        const { changed } = await client.call("consumers.remove", { namespace, name });
+        requireEffect(changed, `${name} had already been deleted`);
+        return `The consumer group ${name} was deleted.`;
+      },
+    });
+  }
 </script>
 
 <Detail domain="consumers" {name}>
@@ -65,8 +83,8 @@
   {/snippet}
   {#snippet actions()}
     {#if session.mayChange("topic:operate", group.pattern)}
-      <button type="button" onclick={() => (dialog = "settings")}>Settings…</button>
-      <button type="button" class="danger" onclick={() => (dialog = "delete")}>Delete…</button>
+      <button type="button" onclick={() => dialog.open(Settings, { group })}>Settings…</button>
+      <button type="button" class="danger" onclick={() => remove(group)}>Delete…</button>
     {/if}
   {/snippet}
   <Card>
@@ -75,7 +93,7 @@
         <div>
           <dt>Backlog</dt>
           <dd class:warn={isBehind} data-fact="ahead">{positions.value ? describeBacklog(group, positions.value) : "–"}</dd>
-          <dd class="note" data-fact="trend">{trend?.text ?? "Measuring the trend…"}</dd>
+          <dd class="note" data-fact="trend">{trend ?? "Measuring the trend…"}</dd>
         </div>
         <div>
           <dt>Oldest waiting message</dt>
@@ -112,8 +130,8 @@
       </div>
     </dl>
     <p class="small dim">
-      A message is redelivered after {span(group.ack_within_ms)} without an acknowledgment, and becomes a dead letter after
-      {plural(group.tries, "attempt")}.
+      A message is redelivered if its consumer neither acknowledges nor extends it for {span(group.ack_within_ms)}. It
+      becomes a dead letter after {plural(group.tries, "attempt")}.
       {#if group.ordered_by}Messages with the same <span class="mono">{group.ordered_by}</span> are delivered in order.{/if}
       {#if group.hold}Messages are retained until this group has processed them.{/if}
       {#if headers}The backlog also counts messages that the header filter will skip.{/if}
@@ -140,22 +158,6 @@
     <Changes domain="consumers" {name} follows={[group.patterns, group.ack_within_ms, group.tries]} />
   </Card>
 </Detail>
-{#if dialog === "settings"}
-  <Settings {group} close={() => (dialog = "")} />
-{:else if dialog === "delete"}
-  <Confirm
-    title="Delete {name}?"
-    verb="Delete consumer group"
-    {name}
-    act={(client) => client.call("consumers.remove", { namespace: place.namespace, name })}
-    close={() => (dialog = "")}
-  >
-    <p>
-      This deletes the group, its positions and {plural(group.dead, "dead letter")}. Its consumers will receive an
-      error. The messages will remain in their topics.
-    </p>
-  </Confirm>
-{/if}
 
 <style>
   dl {
@@ -173,7 +175,6 @@
   }
 
   dd {
-    margin: 0;
     font-size: 18px;
     line-height: 26px;
     overflow-wrap: anywhere;

@@ -3,9 +3,10 @@
   import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
 
   import type { Confirmed } from "../../lib/destructive";
-  import { place } from "../../state/place.svelte";
+  import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
+  import { requireSame } from "./identity";
 
   let { group, close }: { group: ConsumerGroupInfo; close: () => void } = $props();
 
@@ -14,19 +15,21 @@
   let seconds = $state(now.ack_within_ms / 1_000);
   let tries = $state(now.tries);
   let hold = $state(now.hold);
-  const isWell = $derived([seconds, tries].every((least) => Number.isFinite(least) && least >= 1));
+  const isWell = $derived(seconds >= 1 && Number.isInteger(tries) && tries >= 1);
 
-  function act(client: Confirmed): Promise<unknown> {
-    return client.call("consumers.set", {
-      ...{ namespace: place.namespace, name: group.name },
-      ...{ ack_within_ms: Math.round(seconds * 1_000), tries: Math.round(tries) },
-      // Send `hold` only if it changed: setting it needs an extra permission.
-      ...(hold === now.hold ? {} : { hold }),
-    });
+  async function act(client: Confirmed): Promise<string> {
+    const settings = { ack_within_ms: Math.round(seconds * 1_000), tries, hold };
+    // Sending a setting makes it an explicit choice, and could undo a change since the dialog opened.
+    const edited = Object.entries(settings).filter(([name, value]) => value !== now[name as keyof typeof settings]);
+    requireEffect(edited.length, "no setting was edited");
+    await requireSame(now);
+    const { changed } = await client.call("consumers.set", { namespace: now.namespace, name: now.name, ...Object.fromEntries(edited) });
+    requireEffect(changed, `${now.name} already has these settings`);
+    return `The settings of ${now.name} were saved.`;
   }
 </script>
 
-<Confirm title="Settings for {group.name}" verb="Save settings" isDanger={false} isReady={isWell} {act} {close}>
+<Confirm title="Settings for {group.name}" verb="Save settings" isDanger={false} invalid={!isWell && "Enter at least 1 second and 1 attempt."} {act} {close}>
   <Field type="number" min="1" step="any" bind:value={seconds}>
     Seconds to wait for an acknowledgment before redelivering
   </Field>

@@ -23,12 +23,12 @@ export function describeBacklog(group: ConsumerGroupInfo, answer: ConsumerPositi
 }
 
 /** The change over the last minute of samples; undefined until there are two. */
-export function trendOf(samples: readonly Sample[]): { change: number; text: string } | undefined {
+export function trendOf(samples: readonly Sample[]): string | undefined {
   const last = samples.at(-1);
   const first = last && samples.find(({ ms }) => ms >= last.ms - TREND_MS);
   if (!last || !first || last.ms - first.ms < 1_000) return undefined;
   const change = last.backlog - first.backlog;
   const period = span(last.ms - first.ms);
-  if (!change) return { change, text: `Unchanged for ${period}` };
-  return { change, text: `${change > 0 ? "Up" : "Down"} ${count(Math.abs(change))} in ${period}` };
+  if (!change) return `Unchanged for ${period}`;
+  return `${change > 0 ? "Up" : "Down"} ${count(Math.abs(change))} in ${period}`;
 }

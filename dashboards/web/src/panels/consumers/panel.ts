@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Consumer groups",
-  group: "More",
   order: 10,
   needs: "topic:subscribe",
   counts: { kind: "group", title: "Consumer groups", domain: "topics" },

@@ -29,7 +29,6 @@
     holder: "Leader",
     mark: "◆",
     held: "Leading for",
-    waiting: "Waiting for",
     nobody: "No other candidates",
     changes: "Leader history",
     permission: "election:operate",
@@ -37,7 +36,7 @@
     question: "Remove the leader of",
     hasReason: false,
     end: (client, name, { ticket }) =>
-      client.call("elections.cancel", { namespace: place.namespace, name, ticket }),
+      client.call("elections.cancel", { namespace: place.namespace, name, ticket }).then(({ done }) => done),
   };
 
   const COLUMNS: Column<Listed<ElectionInfo>>[] = [
@@ -50,7 +49,7 @@
     },
     { title: "Leading for", kind: "age", width: 110, value: ({ leader }) => leader?.since_ms, isOptional: true },
     { title: "Candidates", kind: "number", width: 110, value: ({ waiting }) => waiting, isOptional: true },
-    { title: "Fencing token", kind: "number", width: 130, value: ({ leader }) => leader?.token, text: ({ leader }) => String(leader?.token ?? "–"), isOptional: true },
+    { title: "Fencing token", kind: "number", width: 170, value: ({ leader }) => leader?.token, text: ({ leader }) => String(leader?.token ?? "–"), isOptional: true },
     { title: "Value", kind: "name", value: ({ leader }) => (leader ? valueOf(leader) : ""), isOptional: true },
   ];
 

@@ -48,7 +48,7 @@
     question: "Remove a participant from",
     hasReason: true,
     end: (client, name, { ticket }, reason) =>
-      client.call("groups.remove", { namespace: place.namespace, name, ticket, reason }),
+      client.call("groups.remove", { namespace: place.namespace, name, ticket, reason }).then(({ changed }) => changed),
   };
 
   const COLUMNS: Column<GroupInfo>[] = [

@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Groups",
-  group: "More",
   order: 50,
   needs: "lock:read",
   counts: { kind: "holder", title: "Group participants" },

@@ -2,12 +2,12 @@
 <script lang="ts">
   import type { JobInfo, JobRun } from "coordinator-sdk/protocol";
 
-  import type { Confirmed } from "../../lib/destructive";
   import { process } from "../../lib/format";
+  import { requireEffect } from "../../state/change.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Detail from "../../ui/Detail.svelte";
   import GrantHistory from "../../ui/GrantHistory.svelte";
   import SessionLink from "../../ui/SessionLink.svelte";
@@ -18,15 +18,25 @@
 
   let { job }: { job: JobInfo } = $props();
 
-  /** The run when the dialog was opened; a later run is not deleted. */
-  let deleted = $state.raw<JobRun | null>(null);
   const runner = $derived(job.runner);
   const last = $derived(job.last);
   const mayDelete = $derived(last && !runner && session.mayChange("job:operate", job.name));
 
-  function remove(client: Confirmed): Promise<unknown> {
-    const { token } = deleted!;
-    return client.call("jobs.forget", { namespace: place.namespace, name: job.name, token });
+  /** Delete the run that is shown, and no later one. */
+  function remove(name: string, { token, error }: JobRun): void {
+    ask({
+      title: `Delete the result of ${name}?`,
+      verb: "Delete result",
+      name,
+      text: error
+        ? "This deletes the recorded error. You do not need to delete it to retry, because a failed job runs again the next time it is requested."
+        : "This deletes the stored result. The next process that requests the job will run it again.",
+      act: async (client) => {
+        const { changed } = await client.call("jobs.forget", { namespace: place.namespace, name, token });
+        requireEffect(changed, "this result had already been deleted");
+        return `The result of ${name} was deleted.`;
+      },
+    });
   }
 </script>
 
@@ -34,7 +44,7 @@
   {#snippet summary()}State: <strong class={toneOf(job)}>{job.state}</strong>{/snippet}
   {#snippet actions()}
     {#if mayDelete}
-      <button type="button" class="danger" onclick={() => (deleted = last)}>Delete result…</button>
+      <button type="button" class="danger" onclick={() => remove(job.name, last!)}>Delete result…</button>
     {/if}
   {/snippet}
   {#if runner}
@@ -68,23 +78,6 @@
   {/if}
   <Card title="Run history"><GrantHistory domain="jobs" name={job.name} holders="{runner?.token} {last?.token}" /></Card>
 </Detail>
-{#if deleted}
-  <Confirm
-    title="Delete the result of {job.name}?"
-    verb="Delete result"
-    name={job.name}
-    act={remove}
-    close={() => (deleted = null)}
-  >
-    <p>
-      {#if deleted.error}
-        This deletes the recorded error. You do not need to delete it to retry, because a failed job runs again the next time it is requested.
-      {:else}
-        This deletes the stored result. The next process that requests the job will run it again.
-      {/if}
-    </p>
-  </Confirm>
-{/if}
 
 <style>
   .run {

@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Jobs",
-  group: "More",
   order: 20,
   letter: "j",
   needs: "job:read",

@@ -1,6 +1,5 @@
 <script lang="ts">
   import { encodeText } from "../../lib/bytes";
-  import type { Confirmed } from "../../lib/destructive";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -12,14 +11,17 @@
   // svelte-ignore state_referenced_locally -- a suggestion to begin with
   let name = $state(begin);
   let value = $state("");
-
-  async function act(client: Confirmed): Promise<void> {
-    await write(client, encodeText(name), encodeText(value), 0);
-    place.go("keys", ["key", name], place.filters);
-  }
 </script>
 
-<Confirm title="New key" verb="Create" isDanger={false} isReady={name !== ""} {act} {close}>
+<Confirm
+  title="New key"
+  verb="Create"
+  isDanger={false}
+  invalid={!name && "Enter a key."}
+  act={(client) => write(client, encodeText(name), encodeText(value), null)}
+  after={() => place.go("keys", ["key", name], place.filters)}
+  {close}
+>
   <Field class="mono" bind:value={name}>Key</Field>
   <label for="{uid}-value">Value</label>
   <textarea id="{uid}-value" class="mono" rows="6" spellcheck="false" bind:value></textarea>

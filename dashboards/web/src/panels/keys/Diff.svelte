@@ -3,11 +3,10 @@
   import type { KeyValue } from "coordinator-sdk/protocol";
 
   import { bytesOf, encoded, type Bytes } from "../../lib/bytes";
-  import { count } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import { diff } from "./diff";
-  import { render, type View } from "./views";
+  import { renderPair, type View } from "./views";
 
   interface Props {
     key: Bytes;
@@ -22,23 +21,20 @@
   const answer = read("kv.range", () => ({ ...encoded({ key }), revision: from }), { isLiveOnly: true });
 
   const isOlder = $derived(from < to.mod_revision);
-  function texts(kv: KeyValue | undefined): string {
-    return render(bytesOf(kv, "value"), view);
-  }
 </script>
 
 <Loaded of={answer}>
   {#snippet children({ kvs })}
-    {@const that = texts(kvs[0])}
-    {@const here = texts(to)}
-    {@const lines = isOlder ? diff(that, here) : diff(here, that)}
+    {@const { texts, note } = renderPair((isOlder ? [kvs[0], to] : [to, kvs[0]]).map((kv) => bytesOf(kv, "value")), view)}
+    {@const lines = diff(texts[0]!, texts[1]!)}
     <p class="row between small">
       <span>
-        <span class="bad">− revision {count(Math.min(from, to.mod_revision))}</span>
-        &nbsp;<span class="ok">+ revision {count(Math.max(from, to.mod_revision))}</span>
+        <span class="bad">− revision {Math.min(from, to.mod_revision)}</span>
+        &nbsp;<span class="ok">+ revision {Math.max(from, to.mod_revision)}</span>
       </span>
       <button type="button" class="small" onclick={close}>Close comparison</button>
     </p>
+    {#if note}<p class="small warn" data-fact="diff-note">{note}</p>{/if}
     {#if lines}
       <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
       <div class="pre" data-fact="diff" role="group" aria-label="Difference" tabindex="0">
@@ -56,9 +52,7 @@
 
 <style>
   .pre {
-    max-height: 60vh;
     margin-top: 6px;
-    overflow: auto;
   }
 
   .old {

@@ -2,8 +2,9 @@
 <script lang="ts">
   import type { KeyValue } from "coordinator-sdk/protocol";
 
-  import { bytesOf, fromBase64, hex, textOf, toBase64, utf8, type Bytes } from "../../lib/bytes";
-  import { count } from "../../lib/format";
+  import { base64Of, bytesOf, fromBase64, hex, textOf, toBase64, utf8, type Bytes } from "../../lib/bytes";
+  import type { Confirmed } from "../../lib/destructive";
+  import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import { write } from "./write";
 
@@ -11,18 +12,15 @@
     key: Bytes;
     name: string;
     /** The current value; null if the key does not exist. */
-    now: KeyValue | null;
+    base: KeyValue | null;
     /** An earlier value to start from. */
     restored: Bytes | null;
     close: () => void;
   }
 
-  let { key, name, now, restored, close }: Props = $props();
+  let { key, name, base, restored, close }: Props = $props();
   const uid = $props.id();
 
-  // The write is conditional on the version that was read when the dialog opened.
-  // svelte-ignore state_referenced_locally
-  const base = now;
   // svelte-ignore state_referenced_locally
   const begin = restored === null ? bytesOf(base, "value") : fromBase64(restored);
   const isText = textOf(begin) !== null;
@@ -36,19 +34,25 @@
     if (isText) return utf8(typed === textOf(begin) ? typed : typed.replaceAll("\n", lineEnding));
     return Uint8Array.from(typed.match(/../g) ?? [], (digits) => Number.parseInt(digits, 16));
   }
+
+  function act(client: Confirmed): Promise<string> {
+    const value = toBase64(bytes());
+    requireEffect(!base || value !== base64Of(base, "value"), "the value was not edited");
+    return write(client, key, value, base);
+  }
 </script>
 
 <Confirm
   title="{restored ? 'Restore' : 'Edit'} {name}"
   verb="Save"
   isDanger={false}
-  isReady={isWell}
-  act={(client) => write(client, key, toBase64(bytes()), base?.mod_revision ?? 0)}
+  invalid={!isWell && "Enter pairs of hexadecimal digits."}
+  {act}
   {close}
 >
   <p class="small dim">
     {#if base}
-      The value will be saved only if the key is still at revision {count(base.mod_revision)}. The key's lease will not change.
+      The value will be saved only if the key is still at revision {base.mod_revision}. The key's lease will not change.
     {:else}
       The value will be saved only if the key still does not exist.
     {/if}

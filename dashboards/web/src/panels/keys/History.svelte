@@ -1,7 +1,6 @@
 <!-- Every retained change of a key, deletions too, with who made it and when. -->
 <script lang="ts">
   import { base64Of, encoded, type Bytes } from "../../lib/bytes";
-  import { count } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
@@ -49,7 +48,7 @@
         {@const isGone = line.kind === "delete"}
         <li data-revision={line.revision} class:current={line.revision === shown}>
           <div class="row between">
-            <strong class="mono">{count(line.revision)}</strong>
+            <strong class="mono">{line.revision}</strong>
             <span class:bad={isGone}>
               {#if isGone}<span aria-hidden="true">✕</span>{/if}
               {isGone ? "deleted" : "written"}
@@ -81,7 +80,7 @@
           </div>
         </li>
       {:else}
-        <li class="dim">This key has not changed since revision {count(compact_revision)}.</li>
+        <li class="dim">This key has not changed since revision {compact_revision}.</li>
       {/each}
     </ol>
     {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}

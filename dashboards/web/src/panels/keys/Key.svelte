@@ -3,13 +3,15 @@
   import type { KeyValue } from "coordinator-sdk/protocol";
 
   import { bytesOf, encoded, fromBase64, shown, type Bytes } from "../../lib/bytes";
+  import { nameOf } from "../../lib/config";
   import { count, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
+  import { dialog } from "../../state/dialog.svelte";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Diff from "./Diff.svelte";
   import Edit from "./Edit.svelte";
@@ -33,14 +35,20 @@
   /** The revision whose value is compared with the one that is shown; 0 for none. */
   let compared = $state(0);
   const mayWrite = $derived(session.mayWrite(key));
-  let isEditing = $state(false);
-  /** The key's version when the delete dialog was opened. */
-  let deleted = $state.raw<KeyValue | null>(null);
-  let restored = $state.raw<Bytes | null>(null);
 
-  function edit(value: Bytes | null): void {
-    restored = value;
-    isEditing = true;
+  function edit(restored: Bytes | null): void {
+    dialog.open(Edit, { key, name, base: answer.value ?? null, restored });
+  }
+
+  function confirmDeletion({ mod_revision }: KeyValue): void {
+    const records = nameOf(name) && " If it holds a configuration document, its trial and archive will be deleted too.";
+    ask({
+      title: `Delete ${name}?`,
+      verb: "Delete key",
+      name,
+      text: `The key will be deleted only if it is still at revision ${mod_revision}.${records} You can restore earlier values from its history until they are compacted.`,
+      act: (client) => remove(client, key, mod_revision).then(() => `The key ${name} was deleted.`),
+    });
   }
 </script>
 
@@ -65,8 +73,8 @@
           {/if}
           <p class="facts small dim">
             {plural(bytes.length, "byte")} · version {count(kv.version)} · created at revision
-            <span class="mono">{count(kv.create_revision)}</span>, modified at
-            <span class="mono" data-fact="mod-revision">{count(kv.mod_revision)}</span> ·
+            <span class="mono">{kv.create_revision}</span>, modified at
+            <span class="mono" data-fact="mod-revision">{kv.mod_revision}</span> ·
             {#if kv.lease === NO_LEASE}no lease{:else}
               lease <a class="name" href={href("sessions", [kv.lease])}>{kv.lease}</a>
             {/if}
@@ -74,13 +82,13 @@
           {#if mayWrite}
             <div class="row">
               <button type="button" onclick={() => edit(null)}>Edit…</button>
-              <button type="button" class="danger" onclick={() => (deleted = kv)}>Delete…</button>
+              <button type="button" class="danger" onclick={() => confirmDeletion(kv)}>Delete…</button>
             </div>
           {/if}
         {:else}
           <p data-fact="missing">
             <span class="warn" aria-hidden="true">✕</span>
-            This key {place.isPast ? `did not exist at revision ${count(place.rev)}` : "does not exist"}. Any earlier
+            This key {place.isPast ? `did not exist at revision ${place.rev}` : "does not exist"}. Any earlier
             values are listed in its history.
           </p>
         {/if}
@@ -99,23 +107,6 @@
     />
   </Card>
 </div>
-{#if isEditing}
-  <Edit {key} {name} now={answer.value ?? null} {restored} close={() => (isEditing = false)} />
-{/if}
-{#if deleted}
-  <Confirm
-    title="Delete {name}?"
-    verb="Delete key"
-    {name}
-    act={(client) => remove(client, key, deleted!.mod_revision)}
-    close={() => (deleted = null)}
-  >
-    <p>
-      The key will be deleted only if it is still at revision {count(deleted.mod_revision)}. You can restore
-      earlier values from its history until they are compacted.
-    </p>
-  </Confirm>
-{/if}
 
 <style>
   .parts {
@@ -124,11 +115,6 @@
     gap: 16px;
     align-items: start;
     min-width: 0;
-  }
-
-  .pre {
-    max-height: 60vh;
-    overflow: auto;
   }
 
   .facts {

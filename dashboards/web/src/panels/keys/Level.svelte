@@ -1,6 +1,6 @@
 <!-- One level of the tree; a folder that is opened is a level of its own. -->
 <script lang="ts">
-  import { fromBase64, rangeBelow, type Bytes } from "../../lib/bytes";
+  import { compareBytes, encoded, fromBase64, rangeBelow, type Bytes } from "../../lib/bytes";
   import { partsOf } from "../../lib/keynames";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
@@ -16,8 +16,12 @@
 
   /** A folder is open if the user opened it, or if it contains the selected key. */
   function isOpen(folder: Bytes): boolean {
+    return open[folder] ?? containsChosen(folder);
+  }
+
+  function containsChosen(folder: Bytes): boolean {
     const within = chosen ? fromBase64(chosen) : null;
-    return open[folder] ?? (within !== null && fromBase64(folder).every((byte, at) => within[at] === byte));
+    return within !== null && fromBase64(folder).every((byte, at) => within[at] === byte);
   }
 
   const answer = resource({
@@ -25,13 +29,24 @@
     ask: (revision) => level(prefix, wanted, revision),
     scopes: () => [rangeBelow(fromBase64(prefix))],
   });
+  /** The selected key, if it comes after the entries that are loaded. */
+  const later = $derived.by(() => {
+    const next = answer.value?.next;
+    return chosen && next && containsChosen(prefix) && compareBytes(fromBase64(chosen), fromBase64(next)) >= 0 ? chosen : null;
+  });
+  const selected = resource({
+    key: () => later,
+    ask: async (revision) => (later ? (await level(prefix, 1, revision, later)).entries.slice(0, 1) : []),
+    scopes: () => (later ? [encoded({ key: later })] : []),
+  });
 </script>
 
 <Loaded of={answer}>
   {#snippet children({ entries, next })}
     {#if entries.length}
       <ul class="menu" aria-label={label}>
-        {#each entries as entry (entry.key + String(entry.isFolder))}
+        {#each [...entries, ...(later && selected.value ? selected.value : [])] as entry, at (entry.key + String(entry.isFolder))}
+          {#if at === entries.length}<li class="dim" aria-label="Keys that are not loaded">⋮</li>{/if}
           <li>
             {#if entry.isFolder}
               <button

@@ -1,9 +1,10 @@
 <script lang="ts">
   import { encodeText } from "../../lib/bytes";
   import { EXAMPLE } from "../../lib/example";
-  import { keyOf } from "../../lib/keynames";
   import { plural } from "../../lib/format";
+  import { keyOf } from "../../lib/keynames";
   import { cluster } from "../../state/cluster.svelte";
+  import { dialog } from "../../state/dialog.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -17,7 +18,6 @@
 
   const prefix = $derived(place.filters.get("prefix") ?? "");
   const chosen = $derived(keyOf(place.rest));
-  let isCreating = $state(false);
 </script>
 
 <Head title="Keys">
@@ -28,7 +28,7 @@
   {#snippet actions()}
     <Filter name="prefix" label="Filter keys by prefix" />
     {#if session.mayWrite()}
-      <button type="button" onclick={() => (isCreating = true)}>New key…</button>
+      <button type="button" onclick={() => dialog.open(Create, { begin: prefix })}>New key…</button>
     {/if}
   {/snippet}
 </Head>
@@ -51,7 +51,6 @@
     </Card>
   {/if}
 </div>
-{#if isCreating}<Create begin={prefix} close={() => (isCreating = false)} />{/if}
 
 <style>
   .keys {

@@ -26,16 +26,17 @@ export interface Level {
   next: Bytes | null;
 }
 
-/** Read at least `wanted` entries below a prefix, if there are that many. */
+/** Read at least `wanted` entries below a prefix, if there are that many; `from` skips earlier keys. */
 export async function level(
   prefix: Bytes,
   wanted: number,
   revision: number,
+  from?: Bytes,
 ): Promise<Level> {
   const base = fromBase64(prefix);
   const range = rangeBelow(base);
   const entries: Entry[] = [];
-  let next: Bytes | null = range.key;
+  let next: Bytes | null = from ?? range.key;
   for (let readings = 0; next && entries.length < wanted && readings < READINGS_MAX; readings++) {
     const answer: RangeResult = await cluster.client.call("kv.range", {
       ...range,

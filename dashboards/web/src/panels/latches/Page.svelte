@@ -31,7 +31,7 @@
   noun="latch"
   about="{plural(latches.length, 'latch')}."
   none="There are no latches"
-  command="coordctl latch arrive {EXAMPLE} 3"
+  command="coordctl latch arrive {EXAMPLE} 3 cache-1"
 >
   {#snippet detail(latch)}<Latch {latch} />{/snippet}
 </Listing>

@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Latches",
-  group: "More",
   order: 60,
   needs: "lock:read",
   counts: { kind: "latch", title: "Latches" },

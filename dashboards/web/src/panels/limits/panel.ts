@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Rate limits",
-  group: "More",
   order: 70,
   needs: "limit:read",
   counts: { kind: "limit", title: "Rate limits" },

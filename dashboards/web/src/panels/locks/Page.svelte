@@ -50,7 +50,7 @@
         reason,
         token,
         ...(isShared && { ticket }),
-      }),
+      }).then(({ released }) => released),
   };
 
   function tone({ last }: ListedLock): string {
@@ -95,7 +95,7 @@
       tone,
       isOptional: true,
     },
-    { title: "Fencing token", kind: "number", width: 130, value: ({ holder }) => holder?.token, text: ({ holder }) => String(holder?.token ?? "–"), isOptional: true },
+    { title: "Fencing token", kind: "number", width: 170, value: ({ holder }) => holder?.token, text: ({ holder }) => String(holder?.token ?? "–"), isOptional: true },
     { title: "Reason", value: ({ holder }) => holder?.reason, isOptional: true },
   ];
 </script>
@@ -109,7 +109,7 @@
   </span>
 {/snippet}
 
-<Grants kind={{ ...LOCKS, command: recent.locks ? LOCKS.command : "" }} columns={COLUMNS} recent={recent.locks ?? []}>
+<Grants kind={{ ...LOCKS, command: recent() ? LOCKS.command : "" }} columns={COLUMNS} recent={recent() ?? []}>
   {#snippet details(holder)}
     {#if holder.reason}<span class="small">Reason: {holder.reason}</span>{/if}
     {#if holder.also.length}

@@ -10,20 +10,16 @@ export interface Sample {
 
 export interface Exposition {
   samples: Sample[];
-  /** What each metric means, and of which kind it is. */
+  /** What each metric means. */
   help: Map<string, string>;
-  kinds: Map<string, string>;
 }
 
 export function parse(text: string): Exposition {
-  const exposition: Exposition = { samples: [], help: new Map(), kinds: new Map() };
+  const exposition: Exposition = { samples: [], help: new Map() };
   for (const line of text.split("\n")) {
     if (line.startsWith("# HELP ")) {
       const [, metric, words] = /^# HELP (\S+) ?(.*)$/.exec(line) ?? [];
       if (metric) exposition.help.set(metric, words ?? "");
-    } else if (line.startsWith("# TYPE ")) {
-      const [, , metric, kind] = line.split(" ");
-      if (metric && kind) exposition.kinds.set(metric, kind);
     } else if (line && !line.startsWith("#")) {
       const cut = line.lastIndexOf(" ");
       const name = line.slice(0, cut);

@@ -34,12 +34,12 @@
 
 <dl>
   <div>
-    <dt><a href={href("keys")}>Keys</a></dt>
+    <dt class="small"><a href={href("keys")}>Keys</a></dt>
     <dd class="mono" data-fact="keys">{keys === undefined ? "…" : count(keys)}</dd>
   </div>
   {#each counted as { name, title }, at (title)}
     <div>
-      <dt><a href={href(name)}>{title}</a></dt>
+      <dt class="small"><a href={href(name)}>{title}</a></dt>
       <dd class="mono" data-fact={name}>
         {counts.value ? count(counts.value.numbers[at] ?? 0) : "…"}
       </dd>
@@ -47,15 +47,15 @@
   {/each}
   {#if own && !place.isPast}
     <div>
-      <dt><a href={href("sessions")}>Sessions and leases</a></dt>
+      <dt class="small"><a href={href("sessions")}>Sessions and leases</a></dt>
       <dd class="mono">{count(own.leases)}</dd>
     </div>
     <div>
-      <dt><a href={href("watchers")}>Open watches</a></dt>
+      <dt class="small"><a href={href("watchers")}>Open watches</a></dt>
       <dd class="mono">{count(own.watches)}</dd>
     </div>
     <div>
-      <dt>Data size</dt>
+      <dt class="small">Data size</dt>
       <dd>
         <span class="mono">{size(own.bytes_used)}</span>
         <span class="small dim whole">of {size(own.bytes_quota)}</span>
@@ -72,15 +72,9 @@
     display: grid;
     grid-template-columns: repeat(auto-fill, minmax(130px, 1fr));
     gap: 12px 16px;
-    margin: 0;
-  }
-
-  dt {
-    font-size: 12px;
   }
 
   dd {
-    margin: 0;
     font-size: 16px;
   }
 
@@ -89,18 +83,10 @@
   }
 
   .meter {
-    display: block;
-    height: 4px;
     margin-top: 4px;
-    border-radius: 2px;
-    background: var(--sunken);
   }
 
   .meter i {
-    display: block;
-    height: 100%;
     min-width: 2px;
-    border-radius: 2px;
-    background: var(--accent);
   }
 </style>

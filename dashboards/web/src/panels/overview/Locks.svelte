@@ -15,7 +15,7 @@
     (answer.value?.locks ?? []).filter(({ holder, shared }) => holder || shared).sort((a, b) => b.waiting - a.waiting),
   );
   const recent = recentLocks();
-  const items = $derived(withRecent<ListedLock>(locks, recent.locks ?? []));
+  const items = $derived(withRecent<ListedLock>(locks, recent() ?? []));
   hideReleasedLocks((name) => {
     if (!answer.value) return undefined;
     const lock = locks.find((each) => each.name === name);

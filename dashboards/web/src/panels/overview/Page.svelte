@@ -1,5 +1,4 @@
 <script lang="ts">
-  import { count } from "../../lib/format";
   import { TRAFFIC } from "../../lib/series";
   import { logSystem } from "../../lib/standing";
   import { tolerated, verdict } from "../../lib/verdict";
@@ -63,7 +62,7 @@
   </Card>
   {#if seesCluster}
     <Card title="Other data">
-      {#snippet aside()}{#if place.isPast}at revision {count(place.rev)}{/if}{/snippet}
+      {#snippet aside()}{#if place.isPast}at revision {place.rev}{/if}{/snippet}
       <Contents />
     </Card>
   {/if}

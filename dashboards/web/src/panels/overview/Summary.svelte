@@ -107,6 +107,5 @@
     justify-content: flex-end;
     font-size: 13px;
     text-align: right;
-    overflow-wrap: anywhere;
   }
 </style>

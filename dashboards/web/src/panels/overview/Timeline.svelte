@@ -1,7 +1,5 @@
 <!-- The events of the last hour, as the connected member recorded them. -->
 <script lang="ts">
-  import type { ClusterEvent } from "coordinator-sdk/protocol";
-
   import { count } from "../../lib/format";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
@@ -14,23 +12,19 @@
     warning: { sign: "▲", tone: "warn" },
     info: { sign: "●", tone: "dim" },
   };
-
-  function signOf({ level }: ClusterEvent) {
-    return SIGNS[level] ?? SIGNS.info!;
-  }
 </script>
 
 {#if health.events.length}
   <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
   <ol class="divided" reversed tabindex="0" aria-label="Events, newest first">
     {#each health.events as event (event.id)}
-      {@const { sign, tone } = signOf(event)}
+      {@const { sign, tone } = SIGNS[event.level] ?? SIGNS.info!}
       <li data-event={event.kind}>
         <time class="mono dim" datetime={new Date(event.time_ms).toISOString()}>
           {clock(event.time_ms)}
         </time>
         <span class={tone} aria-hidden="true">{sign}</span>
-        <span class="what">
+        <span>
           <Sentence text={event.what} />
           {#if event.count > 1}
             <span class="dim">({count(event.count)} times since {clock(event.first_ms)})</span>
@@ -40,7 +34,7 @@
               type="button"
               class="quiet small"
               title="View the state at this revision"
-              onclick={() => place.travel(event.revision)}>revision {count(event.revision)}</button
+              onclick={() => place.travel(event.revision)}>revision {event.revision}</button
             >
           {/if}
         </span>
@@ -68,12 +62,7 @@
     font-size: 13px;
   }
 
-  .what {
-    overflow-wrap: anywhere;
-  }
-
   li button {
-    display: inline-flex;
     min-height: 20px;
     padding: 0 4px;
     color: var(--accent);

@@ -3,19 +3,20 @@
   import type { ScheduledRunInfo, ScheduleWorker } from "coordinator-sdk/protocol";
 
   import { count, process, span } from "../../lib/format";
+  import { requireEffect } from "../../state/change.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import { markUsedWhen } from "../../state/usage.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import Detail from "../../ui/Detail.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
-  import Table from "../../ui/Table.svelte";
   import type { Column } from "../../ui/table";
+  import Table from "../../ui/Table.svelte";
   import { next, planned, timesZone, tone } from "./schedules";
 
   let { name }: { name: string } = $props();
@@ -24,34 +25,36 @@
 
   const schedule = read("schedules.get", () => ({ name }));
   markUsedWhen(() => schedule.value !== undefined);
-  const CHANGES: Record<Change, { title: string; verb: string; words: string; isDanger?: boolean }> = {
+  const CHANGES: Record<Change, { title: string; verb: string; words: string; done: string; isDanger?: boolean }> = {
     run: {
       title: "Run",
       verb: "Run now",
+      done: "triggered",
       isDanger: false,
       words: "This starts an extra run on the worker that has waited longest. Scheduled runs will not be affected.",
     },
     pause: {
       title: "Pause",
       verb: "Pause",
+      done: "paused",
       words:
         "No runs will start until the schedule is resumed. A run in progress will continue.",
     },
     resume: {
       title: "Resume",
       verb: "Resume",
+      done: "resumed",
       isDanger: false,
       words: "The schedule will resume with its next scheduled run. Runs that were due during the pause will be skipped.",
     },
     remove: {
       title: "Delete",
       verb: "Delete schedule",
+      done: "deleted",
       words:
         "This deletes the schedule and its history, and cancels any run in progress. A program that defines the schedule will create it again when it starts.",
     },
   };
-  /** The action that the user has chosen. */
-  let change = $state<Change | null>(null);
 
   const RUN_COLUMNS: Column<ScheduledRunInfo>[] = [
     { title: "Scheduled time", kind: "name", width: 200, value: ({ planned_ms }) => planned_ms, text: planned },
@@ -80,6 +83,22 @@
   function durationMs({ started_ms, ended_ms }: ScheduledRunInfo): number {
     return (ended_ms || ticking.now) - started_ms;
   }
+
+  function confirm(change: Change): void {
+    const { title, verb, words, done, isDanger = true } = CHANGES[change];
+    ask({
+      title: `${title} ${name}${change === "run" ? " now" : ""}?`,
+      verb,
+      name: change === "remove" ? name : "",
+      isDanger,
+      text: words,
+      act: async (client) => {
+        const result = await client.call(`schedules.${change}`, { namespace: place.namespace, name });
+        requireEffect(!("changed" in result) || result.changed, `${name} had already been ${done}`);
+        return `The schedule ${name} was ${done}.`;
+      },
+    });
+  }
 </script>
 
 <Detail domain="schedules" {name}>
@@ -96,9 +115,9 @@
   {#snippet actions()}
     {#if schedule.value && session.mayChange("schedule:operate", name)}
       {@const pause = schedule.value.paused ? "resume" : "pause"}
-      <button type="button" onclick={() => (change = "run")}>Run now…</button>
-      <button type="button" onclick={() => (change = pause)}>{CHANGES[pause].verb}…</button>
-      <button type="button" class="danger" onclick={() => (change = "remove")}>Delete…</button>
+      <button type="button" onclick={() => confirm("run")}>Run now…</button>
+      <button type="button" onclick={() => confirm(pause)}>{CHANGES[pause].verb}…</button>
+      <button type="button" class="danger" onclick={() => confirm("remove")}>Delete…</button>
     {/if}
   {/snippet}
   <Loaded of={schedule}>
@@ -129,17 +148,3 @@
   </Loaded>
   <Card title="Change history"><Changes domain="schedules" {name} follows={schedule.value} /></Card>
 </Detail>
-
-{#if change}
-  {@const { title, verb, words, isDanger = true } = CHANGES[change]}
-  <Confirm
-    title="{title} {name}{change === 'run' ? ' now' : ''}?"
-    {verb}
-    name={change === "remove" ? name : ""}
-    {isDanger}
-    act={(client) => client.call(`schedules.${change!}`, { namespace: place.namespace, name })}
-    close={() => (change = null)}
-  >
-    <p>{words}</p>
-  </Confirm>
-{/if}

@@ -4,15 +4,9 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural } from "../../lib/format";
-  import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
-  import Card from "../../ui/Card.svelte";
-  import Filter from "../../ui/Filter.svelte";
-  import Head from "../../ui/Head.svelte";
-  import List from "../../ui/List.svelte";
-  import { matching } from "../../ui/matching";
-  import { badgesOf, problemsOf } from "../../ui/problems";
+  import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";
   import { next, tone } from "./schedules";
 
@@ -23,7 +17,6 @@
   );
 
   const COLUMNS: Column<ScheduleInfo>[] = [
-    { title: "Name", kind: "name", value: ({ name }) => name },
     {
       title: "Last run",
       width: 95,
@@ -41,27 +34,13 @@
   ];
 </script>
 
-<Head title="Schedules">
-  {#snippet summary()}
-    {#if answer.value}
-      {plural(schedules.length, "schedule")}{#if idle}, {count(idle)} without a worker{/if}.
-    {/if}
-  {/snippet}
-  {#snippet actions()}<Filter label="Filter schedules" />{/snippet}
-</Head>
-
-<Card>
-  <List
-    of={answer}
-    total={schedules.length}
-    items={matching(schedules, COLUMNS, ({ name }) => badgesOf("schedules", name))}
-    keyOf={({ name }) => name}
-    href={({ name }) => href("schedules", [name])}
-    problems={({ name }) => problemsOf("schedules", name)}
-    columns={COLUMNS}
-    label="Schedules"
-    noun="schedule"
-    none="There are no schedules {place.inNamespace}."
-    command={`@client.schedules.every("0 3 * * *", "${EXAMPLE}")`}
-  />
-</Card>
+<Listing
+  domain="schedules"
+  of={answer}
+  items={schedules}
+  columns={COLUMNS}
+  noun="schedule"
+  about="{plural(schedules.length, 'schedule')}{idle ? `, ${count(idle)} without a worker` : ''}."
+  none="There are no schedules"
+  command={`@client.schedules.every("0 3 * * *", "${EXAMPLE}")`}
+/>

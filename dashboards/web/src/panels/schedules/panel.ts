@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Schedules",
-  group: "More",
   order: 30,
   letter: "c",
   needs: "schedule:read",

@@ -32,7 +32,7 @@
     question: "Release permits for",
     hasReason: true,
     end: (client, name, { ticket }, reason) =>
-      client.call("semaphores.cancel", { namespace: place.namespace, name, ticket, reason }),
+      client.call("semaphores.cancel", { namespace: place.namespace, name, ticket, reason }).then(({ changed }) => changed),
   };
 
   const COLUMNS: Column<SemaphoreInfo>[] = [

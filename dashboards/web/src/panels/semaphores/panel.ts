@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Semaphores",
-  group: "More",
   order: 40,
   letter: "p",
   needs: "lock:read",

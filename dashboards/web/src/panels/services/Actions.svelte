@@ -6,16 +6,14 @@
 
   let { instance, operate }: { instance: Instance; operate: (instance: Instance, status: string) => void } = $props();
 
-  const choices = $derived(
-    instance.status === "draining" || instance.status === "maintenance"
-      ? { passing: "Return to service…" }
-      : { draining: "Drain…", maintenance: "Start maintenance…" },
-  );
+  const LABELS = { passing: "Return to service…", draining: "Drain…", maintenance: "Start maintenance…" };
+  const current = $derived(instance.status in LABELS ? instance.status : "passing");
+  const choices = $derived(Object.entries(LABELS).filter(([status]) => status !== current));
   keepFocus(() => choices);
 </script>
 
 <span class="row">
-  {#each Object.entries(choices) as [status, label] (status)}
+  {#each choices as [status, label] (status)}
     <button type="button" class="small" onclick={() => operate(instance, status)}>
       {label}<span class="visually-hidden"> {instance.instance}</span>
     </button>

@@ -3,6 +3,7 @@
   import type { Instance } from "coordinator-sdk/protocol";
 
   import { count, plural } from "../../lib/format";
+  import { dialog } from "../../state/dialog.svelte";
   import { place } from "../../state/place.svelte";
   import { hideResolvedOutages } from "../../state/resolved";
   import { read } from "../../state/resource.svelte";
@@ -18,8 +19,8 @@
   import { SIGNS } from "../../ui/statuses";
   import Actions from "./Actions.svelte";
   import History from "./History.svelte";
-  import { instancesOf } from "./live-instances.svelte";
   import Instances from "./Instances.svelte";
+  import { instancesOf } from "./live-instances.svelte";
   import SetStatus from "./SetStatus.svelte";
   import StatusFilter from "./StatusFilter.svelte";
 
@@ -29,7 +30,6 @@
 
   // svelte-ignore state_referenced_locally -- another service is another component
   const instances = instancesOf(name);
-  let operated = $state.raw<{ instance: Instance; status: string } | null>(null);
 
   const all = $derived(instances.value?.ordered ?? []);
   const statuses = $derived(instances.value?.statuses ?? {});
@@ -38,7 +38,7 @@
   const chosen = $derived(chosenId ? all.find(({ instance }) => instance === chosenId) : undefined);
   const operate = $derived(
     session.mayChange("service:operate", name)
-      ? (instance: Instance, status: string) => void (operated = { instance, status })
+      ? (instance: Instance, status: string) => dialog.open(SetStatus, { instance, status, instances: () => all })
       : undefined,
   );
 
@@ -124,13 +124,6 @@
     </Card>
   {/if}
 </Detail>
-{#if operated}
-  <SetStatus
-    instance={operated.instance}
-    status={operated.status}
-    close={() => (operated = null)}
-  />
-{/if}
 
 <style>
   li {
@@ -142,14 +135,9 @@
     display: grid;
     grid-template-columns: minmax(90px, auto) minmax(0, 1fr);
     gap: 4px 16px;
-    margin: 0;
   }
 
   dt::first-letter {
     text-transform: uppercase;
-  }
-
-  dd {
-    margin: 0;
   }
 </style>

@@ -14,9 +14,3 @@
   <option value="">All statuses</option>
   {#each STATUSES as status (status)}<option value={status}>{SIGNS[status]} {status}</option>{/each}
 </select>
-
-<style>
-  select {
-    width: auto;
-  }
-</style>

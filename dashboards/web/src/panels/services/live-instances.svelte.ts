@@ -7,6 +7,7 @@ import { untrack } from "svelte";
 import { cluster } from "../../state/cluster.svelte";
 import { place } from "../../state/place.svelte";
 import { Resource } from "../../state/resource.svelte";
+import { session } from "../../state/session.svelte";
 import { Roster, type Listed } from "./roster";
 
 const AGAIN_MS = 1_000;
@@ -17,7 +18,7 @@ export function instancesOf(service: string): Resource<Listed> {
   const instances = new Resource<Listed>();
   $effect(() => {
     const { namespace, rev } = place;
-    void cluster.epoch;
+    void [cluster.epoch, session.rightsChanges];
     if (!cluster.isLive) return;
     return untrack(() => (rev ? read(instances, namespace, service, rev) : follow(instances, namespace, service)));
   });
@@ -37,12 +38,10 @@ function read(
     cluster.client
       .call("services.discover", { namespace, service, revision, statuses: ["*"] })
       .then((answer) => {
-        if (isOver) return;
-        instances.value = new Roster(answer.instances).listed();
-        instances.isFresh = true;
+        if (!isOver) instances.value = new Roster(answer.instances).listed();
       })
       .catch((error: Error) => {
-        if (!isOver) instances.error = error;
+        if (!isOver) instances.fail(error);
       });
   };
   instances.reload();
@@ -58,7 +57,6 @@ function follow(instances: Resource<Listed>, namespace: string, service: string)
   function show(): void {
     timer = 0;
     instances.value = roster.listed();
-    instances.isFresh = true;
   }
 
   function replace(all: Instance[]): void {
@@ -74,7 +72,7 @@ function follow(instances: Resource<Listed>, namespace: string, service: string)
       const answer = await cluster.client.call("services.discover", request);
       if (!isOver && !roster.size) replace(answer.instances);
     } catch (error) {
-      if (!isOver) instances.error = error as Error;
+      if (!isOver) instances.fail(error as Error);
     }
   }
 
@@ -96,8 +94,9 @@ function follow(instances: Resource<Listed>, namespace: string, service: string)
         ended: (error) => {
           if (isOver || error.code === "connection_lost") return;
           if (error.code === "no_leader") void readLocalState();
-          else instances.error = error;
-          if (error.code !== "permission_denied") timer = window.setTimeout(begin, AGAIN_MS);
+          else instances.fail(error);
+          if (error.code === "permission_denied") clearTimeout(timer);
+          else timer = window.setTimeout(begin, AGAIN_MS);
         },
       },
     );

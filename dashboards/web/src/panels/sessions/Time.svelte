@@ -15,26 +15,13 @@
 
 <span class="time">
   <span class="small mono">{timeLeft(leftMs)}</span>
-  <span class="bar" aria-hidden="true"><i class:scarce={share < 0.25} style:width="{share * 100}%"></i></span>
+  <span class="meter" aria-hidden="true"><i class:scarce={share < 0.25} style:width="{share * 100}%"></i></span>
 </span>
 
 <style>
   .time {
     display: grid;
     gap: 3px;
-  }
-
-  .bar {
-    height: 4px;
-    border-radius: 2px;
-    background: var(--sunken);
-  }
-
-  i {
-    display: block;
-    height: 100%;
-    border-radius: 2px;
-    background: var(--accent);
   }
 
   .scarce {

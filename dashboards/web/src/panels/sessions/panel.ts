@@ -7,5 +7,4 @@ export default {
   letter: "i",
   needs: "session:read",
   isLiveOnly: true,
-  namespace: "",
 } satisfies PanelFacts;

@@ -12,7 +12,7 @@
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Message from "./Message.svelte";
-  import { headersOf } from "./topics";
+  import { headerOf } from "./topics";
 
   let { topic }: { topic: TopicInfo } = $props();
 
@@ -20,7 +20,7 @@
   const SHOWN = 50;
   const from = $derived(Math.max(0, Math.floor(Number(place.filters.get("from")) || 0)));
   const header = $derived(place.filters.get("header") ?? "");
-  const headers = $derived(headersOf(header));
+  const headers = $derived(headerOf(header));
   const search = new Attempt();
   const answer = read("topics.read", () => ({
     topic: topic.topic,
@@ -94,24 +94,22 @@
   </div>
   {#if from}
     <Loaded of={answer}>
-      {#snippet children()}
-        {#if from < topic.first_sequence}
-          <p class="dim small">Messages before sequence number {count(topic.first_sequence)} are no longer retained.</p>
-        {/if}
-        {#if messages.length}
-          <ol class="divided" aria-label="Messages from sequence number {count(from)}" data-fact="earlier">
-            {#each messages as message (message.sequence)}<Message {message} />{/each}
-          </ol>
-        {:else}
-          <Empty>
-            {#if header && next <= topic.last_sequence}
-              No messages with sequence numbers {count(from)} to {count(next - 1)} have this header. Select Later to keep searching.
-            {:else}
-              No messages were found from sequence number {count(from)} onward. The latest sequence number is {count(topic.last_sequence)}.
-            {/if}
-          </Empty>
-        {/if}
-      {/snippet}
+      {#if from < topic.first_sequence}
+        <p class="dim small">Messages before sequence number {count(topic.first_sequence)} are no longer retained.</p>
+      {/if}
+      {#if messages.length}
+        <ol class="divided" aria-label="Messages from sequence number {count(from)}" data-fact="earlier">
+          {#each messages as message (message.sequence)}<Message {message} />{/each}
+        </ol>
+      {:else}
+        <Empty>
+          {#if header && next <= topic.last_sequence}
+            No messages with sequence numbers {count(from)} to {count(next - 1)} have this header. Select Later to keep searching.
+          {:else}
+            No messages were found from sequence number {count(from)} onward. The latest sequence number is {count(topic.last_sequence)}.
+          {/if}
+        </Empty>
+      {/if}
     </Loaded>
   {/if}
 </Card>

@@ -3,6 +3,7 @@
   import type { TopicInfo } from "coordinator-sdk/protocol";
 
   import type { Confirmed } from "../../lib/destructive";
+  import { requireEffect } from "../../state/change.svelte";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -17,9 +18,13 @@
   let hours = $state(now.max_age_ms / HOUR_MS);
   let messages = $state(now.max_messages);
   let mebibytes = $state(now.max_bytes / MIB);
-  const isWell = $derived([hours, messages, mebibytes].every((limit) => Number.isFinite(limit) && limit >= 0));
+  const invalid = $derived.by(() => {
+    if (!topic && !name) return "Enter a name.";
+    const isWell = [hours, messages, mebibytes].every((limit) => Number.isFinite(limit) && limit >= 0);
+    return !isWell && "Enter a number for each limit.";
+  });
 
-  function act(client: Confirmed): Promise<unknown> {
+  async function act(client: Confirmed): Promise<string> {
     const retention = {
       max_age_ms: Math.round(hours * HOUR_MS),
       max_messages: Math.round(messages),
@@ -27,7 +32,10 @@
     };
     // A limit that was not edited must not override the topic's retention rule.
     const keep = (["max_age_ms", "max_messages", "max_bytes"] as const).filter((key) => retention[key] === now[key]);
-    return client.call("topics.create", { namespace: place.namespace, topic: topic?.topic ?? name, retention, keep });
+    const request = { namespace: place.namespace, topic: topic?.topic ?? name, retention, keep };
+    const { changed } = await client.call("topics.create", { ...request, if_created_ms: topic?.created_ms ?? 0 });
+    requireEffect(changed, `${request.topic} already has this retention`);
+    return topic ? `The retention of ${topic.topic} was changed.` : `The topic ${name} was created.`;
   }
 </script>
 
@@ -35,18 +43,19 @@
   title={topic ? `Retention for ${topic.topic}` : "New topic"}
   verb={topic ? "Change retention" : "Create topic"}
   isDanger={Boolean(topic)}
-  isReady={isWell && Boolean(topic || name)}
+  {invalid}
   {act}
   {close}
 >
   {#if topic}
-    <p>If you lower a limit, the oldest messages will be deleted immediately. Enter 0 for no limit.</p>
+    <p>If you lower a limit, the oldest messages will be deleted immediately, unless a consumer group still holds them.</p>
+    <p>While held messages fill the topic, publishing fails. Enter 0 for no limit.</p>
     {#if topic.max_idle_ms}<p>If you change the maximum age, the topic is no longer deleted when idle.</p>{/if}
   {:else}
     <Field class="mono" bind:value={name}>
       Name (words separated by dots, such as <code>orders.created</code>)
     </Field>
-    <p class="small dim">When a limit is reached, the oldest messages are deleted. Enter 0 for no limit.</p>
+    <p class="small dim">When a limit is reached, the oldest messages are deleted, unless a consumer group holds them. Enter 0 for no limit.</p>
     <p class="small dim">If a retention rule matches the name, it sets the limits that you leave unchanged.</p>
   {/if}
   <Field type="number" min="0" step="any" bind:value={hours}>Maximum age (hours)</Field>

@@ -3,7 +3,9 @@
 
   import { abridged, bytesOf } from "../../lib/bytes";
   import { count, size } from "../../lib/format";
+  import { dialog } from "../../state/dialog.svelte";
   import { clock } from "../../state/times.svelte";
+  import WholeMessage from "../../ui/WholeMessage.svelte";
 
   let { message }: { message: TopicMessage } = $props();
 
@@ -20,7 +22,9 @@
     {#each Object.entries(message.headers) as [name, value] (name)}
       <span class="tag">{name}: {value}</span>{" "}
     {/each}
-    {#if length > 400}<span class="small dim">{size(length)}</span>{/if}
+    <button type="button" class="small quiet accent" onclick={() => dialog.open(WholeMessage, { message })}>
+      {length > SHOWN_BYTES ? `View all ${size(length)}` : "View"}<span class="visually-hidden"> #{count(message.sequence)}</span>
+    </button>
   </span>
 </li>
 

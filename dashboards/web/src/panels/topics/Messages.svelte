@@ -19,13 +19,11 @@
 </script>
 
 <Loaded of={answer}>
-  {#snippet children()}
-    {#if messages.length}
-      <ol class="divided" aria-label="Messages, newest first">
-        {#each messages as message (message.sequence)}<Message {message} />{/each}
-      </ol>
-    {:else}
-      <Empty>Messages from that time are no longer retained.</Empty>
-    {/if}
-  {/snippet}
+  {#if messages.length}
+    <ol class="divided" aria-label="Messages, newest first">
+      {#each messages as message (message.sequence)}<Message {message} />{/each}
+    </ol>
+  {:else}
+    <Empty>Messages from that time are no longer retained.</Empty>
+  {/if}
 </Loaded>

@@ -2,37 +2,32 @@
   import type { TopicInfo } from "coordinator-sdk/protocol";
 
   import { EXAMPLE } from "../../lib/example";
-  import { records } from "../../lib/systemkey";
   import { count, plural, size, span } from "../../lib/format";
-  import { href, place } from "../../state/place.svelte";
+  import { records } from "../../lib/systemkey";
+  import { dialog } from "../../state/dialog.svelte";
+  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
-  import Filter from "../../ui/Filter.svelte";
-  import Head from "../../ui/Head.svelte";
-  import List from "../../ui/List.svelte";
-  import { matching } from "../../ui/matching";
-  import { badgesOf, problemsOf } from "../../ui/problems";
+  import Listing from "../../ui/Listing.svelte";
   import Since from "../../ui/Since.svelte";
   import Subscriptions from "../../ui/Subscriptions.svelte";
   import type { Column } from "../../ui/table";
   import Keep from "./Keep.svelte";
   import { keeps, perSecond, Rates } from "./topics";
 
-  let isCreating = $state(false);
   // New messages do not trigger a reload; their counts are polled.
   const answer = read("topics.list", undefined, {
     scopes: () => [records(place.namespace, "topics", "topic")],
     everyMs: 1_000,
   });
-  const topics = $derived(answer.value?.topics ?? []);
+  const topics = $derived((answer.value?.topics ?? []).map((topic) => ({ ...topic, name: topic.topic })));
   const measured = new Rates();
   const rates = $derived(place.isPast ? new Map<string, number>() : measured.add(topics, Date.now()));
   const messages = $derived(topics.reduce((sum, topic) => sum + topic.messages, 0));
 
-  const COLUMNS: Column<TopicInfo>[] = [
-    { title: "Name", kind: "name", value: ({ topic }) => topic },
+  const COLUMNS: Column<TopicInfo & { name: string }>[] = [
     {
       title: "Last message",
       kind: "age",
@@ -58,34 +53,20 @@
   {#if last_message_ms}<Since ms={last_message_ms} /> ago{:else}<span class="dim">–</span>{/if}
 {/snippet}
 
-<Head title="Topics">
-  {#snippet summary()}
-    {#if answer.value}
-      {plural(topics.length, "topic")} with {plural(messages, "stored message")}.
-    {/if}
-  {/snippet}
-  {#snippet actions()}
-    <Filter label="Filter topics" />
+<Listing
+  domain="topics"
+  of={answer}
+  items={topics}
+  columns={COLUMNS}
+  noun="topic"
+  about="{plural(topics.length, 'topic')} with {plural(messages, 'stored message')}."
+  none="There are no topics"
+  command={`coordctl topic publish ${EXAMPLE} '{"id": 1}'`}
+>
+  {#snippet buttons()}
     {#if session.mayChange("topic:operate", "")}
-      <button type="button" onclick={() => (isCreating = true)}>New topic…</button>
+      <button type="button" onclick={() => dialog.open(Keep, {})}>New topic…</button>
     {/if}
   {/snippet}
-</Head>
-
-<Card>
-  <List
-    of={answer}
-    total={topics.length}
-    items={matching(topics, COLUMNS, ({ topic }) => badgesOf("topics", topic))}
-    keyOf={({ topic }) => topic}
-    href={({ topic }) => href("topics", [topic])}
-    problems={({ topic }) => problemsOf("topics", topic)}
-    columns={COLUMNS}
-    label="Topics"
-    noun="topic"
-    none="There are no topics {place.inNamespace}."
-    command={`coordctl topic publish ${EXAMPLE} '{"id": 1}'`}
-  />
-</Card>
+</Listing>
 {#if !place.isPast}<Card title="Subscriptions on this member"><Subscriptions /></Card>{/if}
-{#if isCreating}<Keep close={() => (isCreating = false)} />{/if}

@@ -3,15 +3,16 @@
   import type { PlannedMessage } from "coordinator-sdk/protocol";
 
   import { bytesOf, shown } from "../../lib/bytes";
-  import { records } from "../../lib/systemkey";
   import { plural, size, span } from "../../lib/format";
+  import { records } from "../../lib/systemkey";
+  import { requireEffect } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import { moment } from "../../state/times.svelte";
+  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
-  import Confirm from "../../ui/Confirm.svelte";
   import List from "../../ui/List.svelte";
   import type { Column } from "../../ui/table";
 
@@ -23,7 +24,6 @@
   /** The page tokens visited so far; the last one is shown. */
   let pages = $state([""]);
   let hasTurned = $state(false);
-  let canceled = $state<PlannedMessage | null>(null);
   const answer = resource({
     key: () => [topic, pages.at(-1)],
     ask: () =>
@@ -49,6 +49,21 @@
   function turn(to: string[]): void {
     hasTurned = true;
     pages = to;
+  }
+
+  function cancel({ topic, id, at_ms }: PlannedMessage): void {
+    ask({
+      title: `Cancel message ${id}?`,
+      verb: "Cancel message",
+      name: id,
+      text: `This message is scheduled for ${moment(at_ms)}. It will be deleted without being published.`,
+      act: async (client) => {
+        const { changed } = await client.call("topics.cancel", { namespace: place.namespace, topic, id });
+        answer.reload();
+        requireEffect(changed, "the message has already been published or canceled");
+        return `The message ${id} was canceled.`;
+      },
+    });
   }
 
   function until(ms: number): string {
@@ -79,7 +94,7 @@
   </span>
 {/snippet}
 {#snippet actions(message: PlannedMessage)}
-  <button type="button" class="small danger" onclick={() => (canceled = message)}>
+  <button type="button" class="small danger" onclick={() => cancel(message)}>
     Cancel…<span class="visually-hidden"> {message.id}</span>
   </button>
 {/snippet}
@@ -114,19 +129,4 @@
       />
     </div>
   </Card>
-{/if}
-{#if canceled}
-  {@const { id, at_ms } = canceled}
-  <Confirm
-    title="Cancel message {id}?"
-    verb="Cancel message"
-    name={id}
-    act={async (client) => {
-      await client.call("topics.cancel", { namespace: place.namespace, topic, id });
-      answer.reload();
-    }}
-    close={() => (canceled = null)}
-  >
-    <p>This message is scheduled for {moment(at_ms)}. It will be deleted without being published.</p>
-  </Confirm>
 {/if}

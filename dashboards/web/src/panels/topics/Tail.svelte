@@ -5,6 +5,7 @@
   import { count, shellWord } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
+  import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Message from "./Message.svelte";
@@ -18,7 +19,7 @@
   let newest = 0;
 
   $effect(() => {
-    void cluster.epoch;
+    void [cluster.epoch, session.rightsChanges, tail.limit];
     if (!cluster.isLive) return;
     let isOver = false;
     let stop: () => void = () => undefined;
@@ -54,7 +55,7 @@
     {#if tail.dropped}<span class="warn" data-fact="dropped">{count(tail.dropped)} not shown</span>{/if}
     <label class="row">
       Show last
-      <select bind:value={tail.limit} aria-label="Number of messages to show">
+      <select bind:value={tail.limit} onchange={() => tail.restart()} aria-label="Number of messages to show">
         {#each [50, 100, 500] as number (number)}<option value={number}>{number}</option>{/each}
       </select>
     </label>
@@ -86,7 +87,6 @@
   }
 
   select {
-    width: auto;
     min-height: 26px;
     padding: 2px 4px;
   }

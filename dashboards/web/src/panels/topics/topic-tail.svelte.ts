@@ -11,8 +11,6 @@ const PACE_MS = 200;
 /** A tail that is this many messages behind skips to the end. */
 const SKIP = 2_000;
 const AGAIN_MS = 1_000;
-/** The number of earlier messages that a tail starts with. */
-const EARLIER = 20;
 
 export class TopicTail {
   messages = $state.raw<TopicMessage[]>([]);
@@ -56,7 +54,8 @@ export class TopicTail {
             if (isOver || error.code === "connection_lost") return;
             this.error = error.message;
             if (error.code === "no_leader" && this.#sequence < last()) void this.#readLocalState();
-            if (error.code !== "permission_denied") again = window.setTimeout(resume, AGAIN_MS);
+            if (error.code === "permission_denied") this.restart();
+            else again = window.setTimeout(resume, AGAIN_MS);
           },
         },
       );
@@ -76,7 +75,7 @@ export class TopicTail {
       }
     };
     // Start with the newest stored messages, so that there is something to see.
-    this.#sequence ||= Math.max(0, last() - EARLIER);
+    this.#sequence ||= Math.max(0, last() - this.limit);
     resume();
     const timer = window.setInterval(pace, PACE_MS);
     return () => {
@@ -105,6 +104,14 @@ export class TopicTail {
     const fresh = this.#waiting.reverse();
     this.#waiting = [];
     this.messages = [...fresh, ...this.messages].slice(0, this.limit);
+  }
+
+  /** Forget all messages, so that the next `follow` begins with the newest stored ones. */
+  restart(): void {
+    this.clear();
+    this.#waiting = [];
+    this.#sequence = 0;
+    this.isPaused = false;
   }
 
   clear(): void {

@@ -2,11 +2,11 @@
 
 import type { Retention, TopicInfo, TopicMessage } from "coordinator-sdk/protocol";
 
-import { count, plural, size, span } from "../../lib/format";
+import { count, exactSpan, plural, size } from "../../lib/format";
 
 export function keeps({ max_age_ms, max_messages, max_bytes }: Retention): string {
   const limits = [
-    max_age_ms && span(max_age_ms),
+    max_age_ms && exactSpan(max_age_ms),
     max_messages && plural(max_messages, "message"),
     max_bytes && size(max_bytes),
   ];
@@ -26,7 +26,7 @@ export function including(topic: TopicInfo, newest: TopicMessage | undefined): T
 
 /** Messages per second, computed from successive counts. */
 export class Rates {
-  #before = new Map<string, { sequence: number; at: number; rate: number }>();
+  #before = new Map<string, { sequence: number; at: number; rate?: number }>();
 
   /** Add the counts read at `now`, in milliseconds; return the rates by topic. */
   add(topics: readonly TopicInfo[], now: number): Map<string, number> {
@@ -34,16 +34,11 @@ export class Rates {
     const known = this.#before;
     this.#before = new Map();
     for (const { topic, last_sequence: sequence } of topics) {
-      const before = known.get(topic);
-      const seconds = before ? (now - before.at) / 1_000 : 0;
-      if (before && seconds < SHORTEST_S) {
-        this.#before.set(topic, before);
-        if (before.rate >= 0) rates.set(topic, before.rate);
-        continue;
-      }
-      const rate = before ? Math.max(0, sequence - before.sequence) / seconds : -1;
-      if (rate >= 0) rates.set(topic, rate);
-      this.#before.set(topic, { sequence, at: now, rate });
+      let reading = known.get(topic) ?? { sequence, at: now };
+      const seconds = (now - reading.at) / 1_000;
+      if (seconds >= SHORTEST_S) reading = { sequence, at: now, rate: Math.max(0, sequence - reading.sequence) / seconds };
+      this.#before.set(topic, reading);
+      if (reading.rate !== undefined) rates.set(topic, reading.rate);
     }
     return rates;
   }
@@ -57,8 +52,9 @@ export function perSecond(rate: number | undefined): string {
   return `${rate < 10 ? Number(rate.toFixed(1)) : count(Math.round(rate))}/s`;
 }
 
-/** Read `name=value` as the headers that messages must have; none without a name. */
-export function headersOf(text: string): Record<string, string> {
-  const at = text.indexOf("=");
-  return at > 0 ? { [text.slice(0, at).trim()]: text.slice(at + 1).trim() } : {};
+/** Read `name=value` as one header; none without a name. */
+export function headerOf(text: string, separator = /=/): Record<string, string> {
+  const at = text.search(separator);
+  const name = text.slice(0, Math.max(at, 0)).trim();
+  return name ? { [name]: text.slice(at + 1).trim() } : {};
 }

@@ -20,7 +20,6 @@
   const answer = read("cluster.waits", undefined, { everyMs: 2_000 });
   const awaited = $derived(answer.value?.awaited ?? []);
   const graph = $derived(graphOf(awaited));
-  const byId = $derived(new Map(graph.nodes.map((node) => [node.id, node])));
   const kinds = $derived(new Map(awaited.map(({ kind, name }) => [name, kind])));
   const circle = $derived(graph.nodes.filter((node) => node.isInCircle));
   const near = $derived(graph.nodes.filter((node) => node.isNearCircle));
@@ -29,7 +28,8 @@
   const endsMs = $derived(Math.min(...circle.map(({ untilMs }) => untilMs ?? Infinity)));
 
   function names(nodes: Node[]): string {
-    return nodes.map(({ process, owner }) => withOwner(process, owner)).join(", ");
+    // A process that holds in one task and waits in another has two nodes.
+    return [...new Set(nodes.map(({ process, owner }) => withOwner(process, owner)))].join(", ");
   }
 
   /** The findings about the locks and semaphores with these names. */
@@ -46,7 +46,7 @@
       tone: ({ isInCircle }) => (isInCircle ? "bad" : ""),
     },
     { title: "Needs", value: ({ wants }) => [...wants].join(), cell: wanted },
-    { title: "Blocked by", kind: "name", value: ({ behind }) => names([...behind].map((id) => byId.get(id)!)) },
+    { title: "Blocked by", kind: "name", value: ({ behind }) => names([...behind]) },
     { title: "Holds", kind: "name", value: ({ holds }) => [...holds].join(", ") },
     { title: "Wait time", kind: "age", width: 105, value: ({ sinceMs }) => sinceMs },
   ];
@@ -71,7 +71,7 @@
   {#snippet children({ total })}
     {#if circle.length}
       <p class="warning bad" role="alert" data-fact="circle">
-        <strong>Deadlock: {names(circle)} are waiting for each other.</strong>
+        <strong>Deadlock: {names(circle).includes(", ") ? "" : "tasks of "}{names(circle)} are waiting for each other.</strong>
         {#if endsMs < Infinity}
           The deadlock ends in {span(endsMs - ticking.now)}, when the first request times out. To end it
           sooner, force-release one of the locks.

@@ -10,10 +10,7 @@
   const WIDTH = 220;
   const HEIGHT = 82;
   const GAP = { x: 80, y: 26 };
-  const byId = $derived(new Map(graph.nodes.map((node) => [node.id, node])));
-  const lines = $derived(
-    graph.nodes.flatMap((node) => [...node.behind].map((id) => ({ from: node, to: byId.get(id)! }))),
-  );
+  const lines = $derived(graph.nodes.flatMap((from) => [...from.behind].map((to) => ({ from, to }))));
 
   function left({ column }: Node): number {
     return column * (WIDTH + GAP.x);

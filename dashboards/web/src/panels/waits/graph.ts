@@ -18,7 +18,7 @@ export interface Node {
   sinceMs: number;
   untilMs: number | null;
   /** The nodes that it waits for. */
-  behind: Set<string>;
+  behind: Set<Node>;
   /** The number of further waiters for the same thing that block nobody, merged into this node. */
   others: number;
   column: number;
@@ -55,12 +55,9 @@ export function graphOf(awaited: Awaiting[]): Graph {
 
   const chained = new Set(awaited.flatMap(({ holders }) => holders.map((holder) => holder.waits_with)));
   for (const { name, holders, waiters, waiting } of awaited) {
-    const ids = holders.map((holder) => {
-      // A holder that waits is identified by that ticket; other holders by session and owner.
-      const node = nodeOf(holder, holder.waits_with || `${holder.session} ${holder.owner}`);
-      node.holds.add(name);
-      return node.id;
-    });
+    // A holder that waits is identified by that ticket; other holders by session and owner.
+    const blockers = holders.map((holder) => nodeOf(holder, holder.waits_with || `${holder.session} ${holder.owner}`));
+    for (const blocker of blockers) blocker.holds.add(name);
     // Waiters that hold nothing that others want are merged into the first of them.
     const links = waiters.filter(({ ticket }) => chained.has(ticket));
     const first = waiters.find(({ ticket }) => !chained.has(ticket));
@@ -69,7 +66,7 @@ export function graphOf(awaited: Awaiting[]): Graph {
       node.wants.add(name);
       node.sinceMs = waiter.since_ms;
       node.untilMs = waiter.timeout_ms === null ? null : waiter.since_ms + waiter.timeout_ms;
-      for (const id of ids) if (id !== node.id) node.behind.add(id);
+      for (const blocker of blockers) if (blocker !== node) node.behind.add(blocker);
     }
     if (first) nodes.get(first.ticket)!.others += waiting - links.length - 1;
   }
@@ -79,40 +76,36 @@ export function graphOf(awaited: Awaiting[]): Graph {
 
 /** Mark the nodes that are on a cycle. */
 function markCircles(nodes: Node[]): void {
-  const byId = new Map(nodes.map((node) => [node.id, node]));
   const bySession = new Map<string, Set<string>>();
   for (const { session, behind } of nodes) {
     const sessions = bySession.get(session) ?? new Set();
-    for (const id of behind) sessions.add(byId.get(id)!.session);
+    for (const blocker of behind) sessions.add(blocker.session);
     sessions.delete(session);
     bySession.set(session, sessions);
   }
   for (const node of nodes) {
-    node.isInCircle = leadsTo(node.id, (id) => byId.get(id)!.behind);
+    node.isInCircle = leadsTo(node, ({ behind }) => behind);
     node.isNearCircle =
       !node.isInCircle && leadsTo(node.session, (session) => bySession.get(session)!);
   }
 }
 
-function leadsTo(start: string, next: (id: string) => Set<string>): boolean {
-  const seen = new Set<string>();
-  const pending = [...next(start)];
-  for (let id = pending.pop(); id !== undefined; id = pending.pop()) {
-    if (id === start) return true;
-    if (seen.has(id)) continue;
-    seen.add(id);
-    pending.push(...next(id));
+function leadsTo<T>(start: T, next: (from: T) => Set<T>): boolean {
+  // The loop also visits what it adds to the set.
+  const reached = new Set(next(start));
+  for (const each of reached) {
+    if (each === start) return true;
+    for (const further of next(each)) reached.add(further);
   }
   return false;
 }
 
 /** Place each node after all that it waits for; nodes on a cycle go where they are first reached. */
 function inColumns(nodes: Node[]): Graph {
-  const byId = new Map(nodes.map((node) => [node.id, node]));
   for (let pass = 0, isDone = false; !isDone && pass < COLUMNS_MAX; pass++) {
     isDone = true;
     for (const node of nodes) {
-      const before = [...node.behind].map((id) => byId.get(id)!).filter((other) => !other.isInCircle || !node.isInCircle);
+      const before = [...node.behind].filter((other) => !other.isInCircle || !node.isInCircle);
       const column = Math.max(-1, ...before.map((other) => other.column)) + 1;
       if (column > node.column && column < COLUMNS_MAX) {
         node.column = column;
@@ -125,7 +118,7 @@ function inColumns(nodes: Node[]): Graph {
   nodes.sort((a, b) => a.column - b.column || Number(b.isInCircle) - Number(a.isInCircle));
   const filled: number[] = [];
   for (const node of nodes) {
-    const rows = [...node.behind].map((id) => byId.get(id)!).filter((other) => other.column < node.column);
+    const rows = [...node.behind].filter((other) => other.column < node.column);
     const wanted = Math.min(...rows.map((other) => other.row), Number.MAX_SAFE_INTEGER);
     const free = filled[node.column] ?? 0;
     node.row = wanted === Number.MAX_SAFE_INTEGER ? free : Math.max(free, wanted);

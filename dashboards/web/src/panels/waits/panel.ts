@@ -2,7 +2,6 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Wait graph",
-  group: "More",
   order: 80,
   letter: "q",
   needs: "lock:read",

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { count, plural } from "../../lib/format";
+  import { plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
@@ -9,7 +9,7 @@
   import { matching } from "../../ui/matching";
   import OnlyThisMember from "../../ui/OnlyThisMember.svelte";
   import Subscriptions from "../../ui/Subscriptions.svelte";
-  import type { Column } from "../../ui/table";
+  import { lagColumn, type Column } from "../../ui/table";
   import { rangeOf } from "./ranges";
   import Slow from "./Slow.svelte";
 
@@ -20,7 +20,6 @@
     blocked: "waiting for the client to request more events",
     stalled: "client is not reading",
   };
-  const LAG = 1_000;
 
   const answer = read("cluster.streams", undefined, { everyMs: 2_000 });
   const streams = $derived(
@@ -31,14 +30,7 @@
     { title: "Target", kind: "name", value: ({ range }) => range, note: ({ operation }) => operation },
     { title: "Client", kind: "name", value: ({ peer }) => peer, note: ({ user, client }) => user || client },
     { title: "State", value: ({ state }) => state, note: ({ state }) => STATES[state] ?? "" },
-    {
-      title: "Lag (revisions)",
-      kind: "number",
-      width: 130,
-      value: ({ lag }) => lag,
-      text: ({ lag }) => `${lag > LAG ? "▲ " : ""}${count(lag)}`,
-      tone: ({ lag }) => (lag > LAG ? "warn" : ""),
-    },
+    lagColumn("revisions"),
   ];
 </script>
 

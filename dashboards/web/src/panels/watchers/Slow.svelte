@@ -29,7 +29,7 @@
   {#snippet children({ requests, since_ms })}
     {#if requests.length}
       <div data-fact="slow">
-        <Table items={requests} columns={COLUMNS} keyOf={(_, index) => index} label="Slowest requests" noun="request" />
+        <Table items={requests} columns={COLUMNS} label="Slowest requests" noun="request" />
       </div>
       <p class="small dim">This member has been recording slow requests for <Since ms={since_ms} />.</p>
     {:else}
