@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from pathlib import Path
 
 import pytest
 
+from coordinator.cli.server.etcd_file import read_file
 from coordinator.config import (
     Config,
     ConfigError,
@@ -116,12 +118,18 @@ def test_an_empty_switch_or_number_flag_is_rejected() -> None:
     assert "whole number" in problems(max_leases="")[0]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_the_config_file_may_use_windows_encodings(tmp_path: Path, encoding: str) -> None:
-    """The settings file may have a byte order mark, be in UTF-16, and have CRLF line ends."""
+def test_the_config_file_may_be_saved_by_notepad(tmp_path: Path) -> None:
+    """The settings file may have a byte order mark and CRLF line ends."""
     file = tmp_path / "c.toml"
-    file.write_bytes('# größer\r\nname = "a"\r\n'.encode(encoding))
+    file.write_bytes('# größer\r\nname = "a"\r\n'.encode("utf-8-sig"))
     assert resolve({"config-file": str(file)}, {}).name == "a"
+
+
+def test_etcds_config_file_keeps_a_leading_zero(tmp_path: Path) -> None:
+    """YAML would read the name as an octal number."""
+    file = tmp_path / "etcd.yaml"
+    file.write_bytes(b"name: 01234\n")
+    assert read_file(str(file)) == {"name": "01234"}
 
 
 def test_values_are_parsed_leniently(tmp_path: Path) -> None:
@@ -383,3 +391,39 @@ def test_an_overridden_line_of_the_file_causes_a_warning(tmp_path: Path) -> None
     assert {"/encrypted", "--data-dir", "plain"} <= set(warnings["data-dir"].split())
     assert {"many", "COORDINATOR_MAX_TXN_OPS", "7"} <= set(warnings["max-txn-ops"].split())
     assert "secret-" not in warnings["initial-cluster-token"] + warnings["advertise-client-urls"]
+
+
+@pytest.mark.parametrize(
+    "name", ["BACKUP_DIRECTORY", "DATADIR", "DATA_DIRECTORY", "REQUIRE_AUTHENTICATION", "data_dir"]
+)
+def test_a_misspelled_variable_is_refused(name: str) -> None:
+    """Unless it is empty, which counts as unset."""
+    with pytest.raises(ConfigError, match=f"COORDINATOR_{name}"):
+        resolve({}, {f"COORDINATOR_{name}": "1"})
+    assert resolve({}, {f"COORDINATOR_{name}": ""}) == resolve({}, {})
+
+
+def test_the_variables_of_other_programs_stop_no_member(repository: Path) -> None:
+    """Kubernetes sets several for each Service, and the SDK has its own."""
+    names = {"NAMESPACE", "API_KEY_FILE", "TOKEN_FILE", "ROOT_PASSWORD_FILE", "ADDRESS", "VERSION"}
+    names |= {"CA_FILE", "ENDPOINT", "ROOT_TOKEN", "TIMEOUT", "CLIENT_URL", "CLIENT_CERT"}
+    for path in (repository / "sdk/coordinator_sdk").glob("**/*.py"):
+        names.update(re.findall(r'"COORDINATOR_(\w+)"', path.read_text()))
+    for service in ("", "PEERS_", "DATA_", "BACKUP_DIR_", "LISTEN_METRICS_", "INITIAL_CLUSTER_"):
+        for ending in ("SERVICE_HOST", "SERVICE_PORT_CLIENT", "PORT", "PORT_2379_TCP_ADDR"):
+            names.add(service + ending)
+    assert resolve({}, {f"COORDINATOR_{name}": "1" for name in names}) == resolve({}, {})
+
+
+def test_a_variable_does_not_divert_new_data_from_the_files_directory(tmp_path: Path) -> None:
+    """A flag may do that, and a member that already has its data there keeps starting."""
+    file, volume, image = tmp_path / "c.toml", tmp_path / "volume", tmp_path / "image"
+    file.write_text(f'data-dir = "{volume}"')
+    flags, environment = {"config-file": str(file)}, {"COORDINATOR_DATA_DIR": str(image)}
+    with pytest.raises(ConfigError, match="COORDINATOR_DATA_DIR"):
+        resolve(flags, environment)
+    assert resolve(flags, {"COORDINATOR_DATA_DIR": f"{volume}/"})
+    assert resolve(flags | {"data-dir": str(image)}, environment).data_dir == str(image)
+    image.mkdir()
+    (image / "state.db").touch()
+    assert resolve(flags, environment).data_dir == str(image)

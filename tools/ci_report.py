@@ -23,6 +23,7 @@ RERUN_SUFFIX: Final = "-rerun"
 NOT_RUN_SUFFIX: Final = ".not-run"
 UNSAFE_SUFFIX: Final = ".unsafe"
 RERUNS_MAX: Final = 3
+MESSAGE_CHARACTERS_MAX: Final = 2000
 
 
 @dataclass
@@ -30,7 +31,7 @@ class Summary:
     """The outcomes of all parts of a run; a test is named with its part.
 
     Attributes:
-        rerun: Tests that failed, and then passed alone.
+        rerun: Tests that failed, and then passed alone, each with the message of its failure.
         not_run: Tests that were collected, but have no result.
         unsafe: Safety tests that have failed, for another reason than their environment.
         skipped: The reason of each skipped test.
@@ -38,7 +39,7 @@ class Summary:
 
     passed: int = 0
     failed: list[str] = field(default_factory=list)
-    rerun: list[str] = field(default_factory=list)
+    rerun: dict[str, str] = field(default_factory=dict)
     not_run: list[str] = field(default_factory=list)
     unsafe: list[str] = field(default_factory=list)
     skipped: dict[str, str] = field(default_factory=dict)
@@ -55,7 +56,7 @@ class Summary:
                 self.passed += 1
             elif reruns.get(test) == ("passed", ""):
                 self.passed += 1
-                self.rerun.append(name)
+                self.rerun[name] = reason
             else:
                 self.failed.append(name)
 
@@ -77,14 +78,14 @@ def _print_times(report: Path) -> None:
 
 
 def _outcomes(report: Path) -> dict[str, tuple[str, str]]:
-    """Return the outcome of each test in a report, and the reason if it was skipped."""
+    """Return the outcome of each test in a report, and the reason if it did not pass."""
     outcomes: dict[str, tuple[str, str]] = {}
     for case in ElementTree.parse(report).iter("testcase"):
         if case.get("name") is None:  # An interrupted test leaves an empty element.
             continue
         test = f"{case.get('classname')}::{case.get('name')}"
-        if case.find("failure") is not None or case.find("error") is not None:
-            outcomes[test] = "failed", ""
+        if failures := case.findall("failure") + case.findall("error"):
+            outcomes[test] = "failed", failures[0].get("message", "")
         elif (skipped := case.find("skipped")) is not None:
             # A module that is skipped as a whole has its reason in the element's text.
             is_module = skipped.get("message") == "collection skipped"
@@ -132,8 +133,9 @@ def main(folder: Path) -> int:
         problems.append(f"no test has passed according to the reports in {folder}")
     for why, count in explained.items():
         print(f"{count} skipped: {why}")
-    for name in summary.rerun:
+    for name, message in summary.rerun.items():
         print(f"passed only in a rerun: {name}")
+        print(f"    {message[:MESSAGE_CHARACTERS_MAX]}")
     for problem in problems:
         print(problem)
     print(

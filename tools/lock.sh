@@ -9,7 +9,7 @@ compile() {
         --no-emit-index-url --no-header --no-annotate "$@"
 }
 
-compile pyproject.toml --extra postgres --group build --group examples --output-file requirements.lock "$@"
+compile pyproject.toml --extra postgres --group build --output-file requirements.lock "$@"
 compile pyproject.toml --extra postgres --group dev --constraints requirements.lock \
     --output-file requirements-dev.lock "$@"
 compile --group dashboard --output-file requirements-dashboard.lock "$@"

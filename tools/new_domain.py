@@ -14,6 +14,7 @@ import sys
 from keyword import iskeyword
 from pathlib import Path
 
+from coordinator.cli.cluster.upgrade import FIRST_RELEASES
 from coordinator.wire.command import FORMAT
 from coordinator_sdk import __version__
 
@@ -80,10 +81,6 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
         (r'^    "discovery": discovery,\n', '    "widgets": widget,\n'),
     ),
     "coordinator/cli/examples.py": ((r"^(?=discovery new)", EXAMPLES),),
-    "sdk/coordinator_sdk/protocol/__init__.py": (
-        (r"^        topics,\n", "        widgets,\n"),
-        (r'^    "topics",\n', '    "widgets",\n'),
-    ),
     "sdk/coordinator_sdk/protocol/auth.py": (
         (r'^    "discovery:join",\n', '    "widget:read",\n    "widget:write",\n'),
     ),
@@ -130,7 +127,6 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
             r"\A(?:.*\n)*?## \d(?:.*\n)*?(?=\n## )",
             "\n### Widgets\n\n- About: `client.widgets`, `coordctl widget`.\n",
         ),
-        (rf"^\| {FORMAT} \| ", "[Widgets](docs/reference/widgets.md), "),
     ),
 }
 """For each file, pairs of a regular expression and the text to insert after its last match."""
@@ -209,11 +205,9 @@ def make(root: Path, name: str, about: str = WHAT) -> list[str]:
     return list(texts)
 
 
-def release_of_format(root: Path) -> str:
+def release_of_format() -> str:
     """Return the earlier release that has the current format; empty if there is none."""
-    page = (root / "docs/howto/upgrade.md").read_text(encoding="utf-8")
-    row = re.search(rf"^\| {FORMAT} \| ([\d.]+) \|", page, re.MULTILINE)
-    return row[1] if row and row[1] != __version__ else ""
+    return "" if FIRST_RELEASES[FORMAT] == __version__ else FIRST_RELEASES[FORMAT]
 
 
 def main() -> int:
@@ -229,7 +223,7 @@ def main() -> int:
         return 1
     print(*paths, sep="\n")
     print(f"\nTry it: make test ARGS=tests/domains/{flags.name}")
-    if release := release_of_format(ROOT):
+    if release := release_of_format():
         print(
             f"Members of {release} have format {FORMAT}, and do not know the domain: raise FORMAT"
         )

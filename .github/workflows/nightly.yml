@@ -52,6 +52,7 @@ jobs:
           - drills
           - engine-drills
           - fleet
+          - overload
           - availability
           - rehearsal
           - recipes

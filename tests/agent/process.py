@@ -51,6 +51,12 @@ class AgentProcess:
         except httpx.TransportError:
             return False
 
+    @property
+    def status(self) -> int | None:
+        """The exit status; None while the agent runs."""
+        assert self._process is not None
+        return self._process.poll()
+
     def stop(self) -> int:
         assert self._process is not None
         self._process.terminate()

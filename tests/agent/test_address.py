@@ -1,11 +1,14 @@
 """Which address an agent advertises, and what it says about one that other hosts cannot use."""
 
 import asyncio
+import contextlib
+import socket
 
 import pytest
 
 from coordinator.agent import address
 from coordinator.agent.address import HostAddress, address_facing
+from coordinator_sdk.errors import InvalidRequest
 from tests.sdk.connection.slow_members import play
 
 
@@ -50,8 +53,12 @@ def test_a_detected_address_follows_the_host(routes, caplog):
         following = asyncio.create_task(host.follow(lambda: seen.append(host.value)))
         for network in (
             {"127.0.0.1": ["127.0.0.1"], "m1": ["127.0.0.1"]},
-            {"10.0.0.1": ["10.0.0.1"], "m1": ["10.0.0.1"]},
-            {"10.0.0.1": ["10.0.0.1"], "m1": ["10.0.0.2"]},  # It still has the first address.
+            {"10.0.0.1": ["10.0.0.1"], "10.0.1.1": ["10.0.1.1"], "m1": ["10.0.0.1"]},
+            {
+                "10.0.0.1": ["10.0.0.1"],
+                "10.0.1.1": ["10.0.1.1"],
+                "m1": ["10.0.0.2"],
+            },  # It still has the first address.
             {},
             {"10.0.0.1": ["10.0.0.3"], "10.0.0.3": ["10.0.0.3"], "m1": ["10.0.0.3"]},
         ):
@@ -64,3 +71,29 @@ def test_a_detected_address_follows_the_host(routes, caplog):
 
     play(scene)
     assert [record.levelname for record in caplog.records].count("ERROR") == 1
+
+
+@pytest.mark.parametrize(
+    ("hosts", "is_refused"),
+    [("", False), ("own alias", False), ("m2", False), ("x y", False), ("own m2", True)],
+    ids=["loopback", "own addresses", "behind NAT", "names of containers", "two hosts"],
+)
+async def test_loopback_is_refused_only_if_the_cluster_spans_hosts(
+    routes, monkeypatch, hosts: str, is_refused: bool
+):
+    """Other hosts would call themselves. An address that was given is the operator's choice."""
+    names = {"own": "10.0.0.1", "alias": "10.0.1.1", "m2": "10.0.0.2"}
+    routes.update({"10.0.0.1": ["10.0.0.1"], "10.0.1.1": ["10.0.1.1"], "10.0.0.2": ["10.0.0.1"]})
+
+    def resolve(host: str, port: int) -> list[tuple]:
+        if host not in names:
+            raise socket.gaierror
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (names[host], port))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    members = tuple(f"http://{host}:1" for host in ("localhost", *hosts.split()))
+    await HostAddress("127.0.0.1").check(members)
+    detected = HostAddress("127.0.0.1", members[:1])
+    with pytest.raises(InvalidRequest) if is_refused else contextlib.nullcontext():
+        await detected.check(members)
+    assert detected.value == "127.0.0.1"

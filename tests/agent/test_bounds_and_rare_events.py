@@ -34,12 +34,12 @@ async def test_waiting_queries_are_bounded_and_end_with_their_callers():
         await left.wait()
 
     waits = asyncio.gather(*(waiters.wait("t", 600, caller_left) for _ in range(WAITERS_MAX)))
-    await until(lambda: len(waiters) == WAITERS_MAX)
+    await until(lambda: waiters._count == WAITERS_MAX)
     with pytest.raises(Refusal, match="blocking queries"):
         await waiters.wait("other", 600, caller_left)
     left.set()
     await waits
-    assert len(waiters) == 0
+    assert waiters._count == 0
 
 
 async def test_instances_of_an_emptied_cluster_stay_for_a_while():
@@ -116,7 +116,7 @@ async def test_registering_again_postpones_the_deregistration(tmp_path):
     query = Mock(document=AsyncMock(return_value=body), flag=Mock(return_value=False))
     with contextlib.closing(Store(str(tmp_path))) as store:
         registry = Registry(store)
-        routes = AgentRoutes(Mock(), registry, AsyncMock(), Mock())
+        routes = AgentRoutes(Mock(), registry, AsyncMock(), Mock(), Mock())
         await routes._register(query)
         registry.services["s"].checks["service:s"].beat("critical", "")
         registry.services["s"].checks["service:s"].critical_since -= 7200
@@ -157,6 +157,7 @@ def test_a_damaged_registration_stops_the_start(tmp_path):
 @pytest.mark.parametrize(
     "flag",
     [
+        "--advertise=0.0.0.0",
         "--listen=0.0.0.0:1",
         "--listen=127.0.0.1",
         "--node=a:b",

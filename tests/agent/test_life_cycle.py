@@ -12,7 +12,9 @@ import dns.query
 import pytest
 
 from coordinator.agent.dns.server import CONNECTIONS_MAX
+from coordinator.agent.instances import NODE
 from coordinator_sdk import Client
+from coordinator_sdk.sync import Client as BlockingClient
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.agent.process import AgentProcess, answer, send
 from tests.support.waiting import PATIENCE_SECONDS, block_until, poll
@@ -137,19 +139,80 @@ async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
         assert "Traceback" not in agent.output()
 
 
-def test_an_agent_reports_another_with_its_node_name(member, tmp_path):
+def listed_at(client: BlockingClient) -> list[tuple[str, int]]:
+    return [(one.address, one.port) for one in client.services.discover("web")]
+
+
+@pytest.mark.parametrize("flags", [(), ("--advertise=127.0.0.2",)], ids=["port", "address"])
+def test_a_clone_of_a_running_agent_replaces_no_instance(member, tmp_path, flags):
     member.start()
     with (
-        AgentProcess(tmp_path / "first", member.url) as first,
-        AgentProcess(tmp_path / "second", member.url) as second,
+        AgentProcess(tmp_path / "first", member.url, "--session-ttl=600") as first,
+        BlockingClient(member.url) as client,
     ):
-        first.until_live()
-        second.until_live()
         first.register("web", Port=1)
-        block_until("the instance", lambda: first.passing("web"))
-        assert "--node" not in first.output()
-        second.register("web", Port=2)
-        block_until("the report", lambda: "its own --node" in first.output())
+        block_until("the instance", lambda: listed_at(client))
+        shutil.copytree(tmp_path / "first/data/services", tmp_path / "clone/data/services")
+        with AgentProcess(tmp_path / "clone", member.url, "--session-ttl=2", *flags) as clone:
+            block_until("the exit", lambda: clone.status is not None)
+            assert clone.status == 1
+            assert "Traceback" not in clone.output()
+        assert listed_at(client) == [("127.0.0.1", 1)]
+
+
+@pytest.mark.nightly
+def test_a_later_namesake_ends_no_published_service(member, tmp_path):
+    """An agent of an earlier release publishes under a name that is taken."""
+    member.start()
+    path, service = "agent/service/register", {"Name": "new", "Port": 2}
+    with (
+        AgentProcess(tmp_path / "first", member.url, "--session-ttl=2") as first,
+        BlockingClient(member.url) as client,
+    ):
+        first.register("web", Port=1)
+        block_until("the instance", lambda: listed_at(client))
+        client.services.register_permanent(
+            "other", instance="host2:other", address="10.0.0.5", metadata={NODE: "host1"}
+        )
+        client.services.register_permanent("later", instance="one", address="10.0.0.6")
+        block_until("the catalog", lambda: first.get("catalog/service/later"))
+        assert first.http.put(path, json=service).status_code == 503
+        client.services.deregister("web", "host1:web")  # It takes that for its own leftover.
+        # This agent has published nothing, and gives up later than the first one would.
+        with AgentProcess(tmp_path / "last", member.url, "--session-ttl=5") as last:
+            last.http.put(path, json=service)
+            block_until("the exit", lambda: last.status is not None)
+        assert first.status is None
+        block_until("the instance", lambda: listed_at(client))
+
+
+def test_a_replaced_agent_keeps_its_registration(member, tmp_path):
+    """At the same address it takes over at once, and at another when the old session ends."""
+    member.start()
+    with (
+        AgentProcess(tmp_path, member.url, "--session-ttl=600") as agent,
+        BlockingClient(member.url) as client,
+    ):
+
+        def replace(port: int, *flags: str) -> int:
+            agent.stop()
+            shutil.rmtree(tmp_path / "data")
+            agent.command += flags
+            agent.start()
+            agent.until_live()
+            service = {"Name": "web", "Port": port}
+            return agent.http.put("agent/service/register", json=service).status_code
+
+        agent.register("web", Port=1)
+        block_until("the instance", lambda: listed_at(client))
+        assert replace(2) == 200
+        block_until("the new port", lambda: listed_at(client) == [("127.0.0.1", 2)])
+        assert replace(3, "--advertise=127.0.0.2") == 503
+        block_until("the report", lambda: "--node" in agent.output())
+        [former] = client.services.discover("web")
+        assert former.port == 2
+        client.sessions.end(former.session)
+        block_until("the new address", lambda: listed_at(client) == [("127.0.0.2", 3)])
 
 
 @pytest.mark.own_authentication

@@ -9,7 +9,7 @@ import pytest
 
 from coordinator.agent.catalog import Catalog
 from coordinator.agent.cluster import CALL_SECONDS, Cluster
-from coordinator.agent.definitions import parse_service
+from coordinator.agent.definitions import ServiceDefinition, parse_service
 from coordinator.agent.errors import REFUSED_PAUSE_SECONDS_MAX
 from coordinator.agent.publisher import Publisher
 from coordinator.agent.registry import Registry
@@ -19,7 +19,7 @@ from coordinator.cli.server.agent import settings_of
 from coordinator_sdk import Client, ClusterMismatch, NoSpace, PermissionDenied, _internal
 from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
 from coordinator_sdk._connection.standby import FIRST_SECONDS
-from coordinator_sdk.protocol.services import ServiceRegister, ServiceWatch
+from coordinator_sdk.protocol.services import ServiceRegister, ServiceSetStatus, ServiceWatch
 from tests.sdk import model
 from tests.sdk.connection import network
 from tests.sdk.connection.slow_members import Member, play
@@ -58,7 +58,7 @@ async def registered(members: list[Member], given: int) -> AsyncIterator[Client]
         agent(members[:given]) as cluster,
         Client(*(member.url for member in members[:given])) as client,
     ):
-        await client.services.register("web", instance="sdk", port=1)
+        await client.services.register("web", instance="sdk", address="127.0.0.1", port=1)
         await asyncio.sleep(REPLACED_SECONDS)
         assert instances(members[0].cluster) == ["host:web", "sdk"]
         for one in (client, cluster.client):
@@ -177,6 +177,33 @@ def test_a_refused_deregistration_is_retried():
             state.refuse = lambda body: None
             await asyncio.sleep(REFUSED_PAUSE_SECONDS_MAX)
             assert instances(state) == []
+
+    play(scene)
+
+
+@pytest.mark.parametrize("status", ["critical", "warning"])
+def test_a_failing_instance_is_removed_while_the_agent_may_not_report_it(status: str):
+    async def scene(members: list[Member]) -> None:
+        def refuse(body: object) -> PermissionDenied | None:
+            is_report = isinstance(body, ServiceRegister | ServiceSetStatus)
+            return PermissionDenied("denied") if is_report else None
+
+        def database(status: str) -> ServiceDefinition:
+            return parse_service({"Name": "db", "Check": {"TTL": "1h", "Status": status}})
+
+        state, registry = members[0].cluster, Registry(AsyncMock())
+        async with agent(members, registry=registry):
+            await registry.put(database("passing"), None)
+            await asyncio.sleep(5)
+            state.refuse = refuse
+            await registry.remove("db")
+            await registry.put(database(status), None)
+            await asyncio.sleep(60)
+            assert ("host:db" in instances(state)) == (status == "warning")
+            assert "host:web" in instances(state)
+            state.refuse = lambda body: None
+            await asyncio.sleep(REFUSED_PAUSE_SECONDS_MAX + 1)
+            assert state.instances["db", "host:db"].status == status
 
     play(scene)
 

@@ -14,7 +14,7 @@ from coordinator.api.listing import Lister
 from coordinator.api.reading import PinnedView
 from coordinator.domains.services.api import API as SERVICES
 from coordinator.domains.services.model import instance_key
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.services import (
     ServiceDeregister,

@@ -104,7 +104,7 @@ def test_key_ranges_agree_with_a_list_of_ranges():
         for lower, upper in added:
             union.add(lower, upper)
         covered = [key for key in keys if any(lower <= key < upper for lower, upper in added)]
-        assert [key for key in keys if key in union] == covered
+        assert [key for key in keys if union.overlaps(key, key + b"\0")] == covered
         lower, upper = sorted(rng.sample(keys, 2))
         assert union.overlaps(lower, upper) == any(lower <= key < upper for key in covered)
 

@@ -10,8 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import Struct
+from msgspec.structs import replace
 from pydantic import ValidationError
 
+from coordinator.api.checks import check_struct
 from coordinator.api.element_counts import LEASES_PER_RENEWAL, check_counts
 from coordinator.api.http.conversion import to_json
 from coordinator.api.http.params import ParamsReader
@@ -24,8 +26,13 @@ from coordinator.state.keyspace.check import OPS_MAX, check
 from coordinator.wire.etcd_texts import TOO_MANY_OPERATIONS
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.codec import JSON, MSGPACK, Codec
+from coordinator_sdk.protocol.consumers import DeadLetterDrop, DeadLetterReplay, MessageTake
 from coordinator_sdk.protocol.kv import LeaseKeepAlive, Put, Txn
+from coordinator_sdk.protocol.limits import EndedBatch, LimitTake
+from coordinator_sdk.protocol.services import ServiceDiscover, ServiceHistory, ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionOpen
+from coordinator_sdk.protocol.signals import SignalSend
+from coordinator_sdk.protocol.topics import TopicPublish
 from tests.support.call_counts import counted_calls
 from tests.support.member import few, running
 from tests.support.steps import steps_of
@@ -113,3 +120,32 @@ def test_validation_stops_at_the_first_wrong_item_or_unknown_field(plain: dict[s
     with pytest.raises(ValidationError) as caught:
         model.model_validate(plain)
     assert caught.value.error_count() == 1
+
+
+@pytest.mark.parametrize(
+    ("body", "field", "limit"),
+    [
+        (ServiceRegister("default", "web", 1), "tags", 64),
+        (ServiceRegister("default", "web", 1), "metadata", 64),
+        (ServiceDiscover("default", "web"), "tags", 64),
+        (TopicPublish("default", "t", b""), "headers", 64),
+        (SignalSend("default", "t", b""), "headers", 64),
+        (SessionOpen(1000), "metadata", 256),
+        (LimitTake("default", "api", 1, "me", 1, 1, 1), "ended", 100),
+        (ServiceHistory("default", "web"), "instances", 100),
+        (MessageTake("default", "g", 1), "topics", 100),
+        (DeadLetterReplay("default", "g"), "ids", 100),
+        (DeadLetterDrop("default", "g"), "ids", 100),
+    ],
+)
+def test_every_count_names_the_real_limit(body: Struct, field: str, limit: int) -> None:
+    """The early count and the check of the fields agree, however long the list is."""
+    for count in (limit, limit + 1, MANY):
+        items: Any = [f"n{number}" for number in range(count)]
+        if field == "ended":
+            items = [EndedBatch(name, 1, 0) for name in items]
+        elif isinstance(getattr(body, field), dict):
+            items = dict.fromkeys(items, "")
+        early = refusal(check_counts, type(body), {field: items}, OPS_MAX)
+        assert early == refusal(check_struct(type(body)), replace(body, **{field: items}))
+        assert early is None if count == limit else f" {limit} " in str(early)

@@ -28,8 +28,9 @@ def test_every_stored_text_is_still_in_the_source() -> None:
 def test_every_text_is_reworded_with_all_its_values() -> None:
     for stored, shown in WORDING.items():
         values = [f"'{{{number}}}\\1é'" for number in range(stored.count("{}"))]
-        assert shown.count("{}") == len(values)
-        assert current_wording(stored.format(*values)) == shown.format(*values)
+        reworded = current_wording(stored.format(*values))
+        assert reworded == shown.format(*values)
+        assert [value for value in values if value not in reworded] == []
 
 
 def test_a_name_that_quotes_a_stored_text_is_unchanged() -> None:

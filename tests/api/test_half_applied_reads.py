@@ -7,7 +7,8 @@ import random
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.state.keyspace import SYSTEM, USER, Keyspace
+from coordinator.state.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.records import SYSTEM, USER
 from tests.support.call_counts import counted_calls
 
 

@@ -18,7 +18,7 @@ from tests.support.member import Running
 
 def sent_again(kind: type[Any]) -> bool:
     """Break the connection behind a request; tell whether a cluster without memory gets it too."""
-    session = Conversation(RetryPolicy(), random.Random(1).random)
+    session = Conversation(RetryPolicy(), random.Random(1).random, 30.0)
     session.greet(HelloResult(1, client=5, resumed=False, cluster=1, member=1), 0.0)
     required = len(kind.__struct_fields__) - len(kind.__struct_defaults__)
     body = kind(*[None] * required)

@@ -10,13 +10,11 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.reading import fresh
 from coordinator.replica.effects import VALID_MS
-from coordinator.state.machine import requests
 from coordinator.wire.command import ClientsSeen
 from coordinator_sdk.errors import NoSpace, OutcomeUnknown, Stopping, Unavailable
 from coordinator_sdk.protocol.auth import Login, Reauthenticate
-from coordinator_sdk.protocol.cluster import CLIENT_FEATURES, ClientRegister
+from coordinator_sdk.protocol.cluster import CLIENT_FEATURES
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import (
@@ -126,12 +124,12 @@ async def test_a_stale_change_is_refused(member: Running) -> None:
     """A change that sat in a connection too long is rejected: the client may have abandoned it."""
     async with member.web_socket() as socket:
         assert socket.header is not None
-        clock_ms = socket.header.clock_ms
+        clock_ms, before = socket.header.clock_ms, member.node.revision
         late = await ask(socket, FIRST, Put(b"k", b"late"), max(1, clock_ms - VALID_MS - 1))
         assert code(late) == Unavailable.code
         timely = await ask(socket, FIRST, Put(b"k", b"in time"), clock_ms)
         assert isinstance(timely, Result)
-        assert MSGPACK.decode_value(timely.result, PutResult).revision == 2
+        assert MSGPACK.decode_value(timely.result, PutResult).revision == before + 1
 
 
 async def test_a_lost_greeting_does_not_resume_a_forgotten_client(member: Running) -> None:
@@ -200,24 +198,6 @@ async def test_a_failed_read_resumes_no_client(
             await until(lambda: reads)
             for done in reads:
                 done(Unavailable("the leader did not confirm the read"))
-        assert not (await greeting).resumed
-
-
-async def test_a_client_that_is_close_to_eviction_is_not_resumed_by_a_read(
-    member: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A member of 0.9.0 could register the evicted id again, for an abandoned greeting."""
-    node, client = member.node, await write_and_vanish(member)
-    await until(lambda: not member.serving.websockets)
-    monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
-    for other in range(1, 5):
-        await node.execute(ClientRegister(other))
-    async with member.web_socket(greet=False) as socket:
-        with proposals_held(member):
-            node.propose(ClientRegister(5), done=lambda _: None)
-            greeting = asyncio.create_task(socket.greet(client=client))
-            await until(lambda: any(each.greeting for each in member.serving.websockets))
-            await fresh(node)
         assert not (await greeting).resumed
 
 

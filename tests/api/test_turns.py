@@ -22,7 +22,7 @@ from msgspec import Struct
 from coordinator.api.registry import Change, ListQuery, Operation
 from coordinator.domains.topics import subscriptions
 from coordinator.node.clients.turns import READERS_MAX, Turns
-from coordinator.state.keyspace import SYSTEM, USER
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator_sdk.errors import InvalidRequest, NotApplied
 from coordinator_sdk.protocol import audit, kv, maintenance
 from coordinator_sdk.protocol.consumers import (

@@ -13,8 +13,9 @@ from coordinator.api.reading import LARGE_KEYS, read_range
 from coordinator.node.clients.turns import READERS_MAX
 from coordinator.operations import audit
 from coordinator.operations.audit import blame
-from coordinator.state.keyspace import USER, ranges
+from coordinator.state.keyspace import ranges
 from coordinator.state.keyspace.ranges import drain
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.errors import Compacted, NotApplied
 from coordinator_sdk.protocol.audit import Blame
 from coordinator_sdk.protocol.auth import AuthEnable, UserAdd, UserGrantRole

@@ -30,7 +30,6 @@ from coordinator.api.login.caller import Caller
 from coordinator.domains import apis
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
-from coordinator.server.http.protocol import HTTP2_PREFACE
 from coordinator.server.websocket.connection import WebSocketConnection
 from coordinator.storage import wal
 from coordinator.wire.command import FORMAT, Envelope
@@ -229,7 +228,7 @@ class _GrpcClient(_Client):
         ]
         self.connection = serving.http2(set(), ("127.0.0.1", 4000), self.slot)
         self.connection.connection_made(self.transport)
-        self.connection.data_received(HTTP2_PREFACE + frames.settings_frame({}))
+        self.connection.data_received(frames.PREFACE + frames.settings_frame({}))
         self.connection.data_received(frames.window_update(0, 1 << 30))
 
     def frame(self, requests: int) -> bytes:
@@ -280,11 +279,6 @@ async def of_member(
     With more members, which share this thread, it is what all of them do for a request.
     """
     async with _started(members) as started:
-        await asyncio.sleep(0.2)
-        for each in started:
-            ticker = each.node._loop._ticker
-            assert ticker is not None
-            ticker.cancel()  # Ticks belong to no put.
         member = next(each for each in started if each.node.replica.is_leader)
 
         async def ask(client: _Client, frames: list[bytes]) -> None:
@@ -321,7 +315,7 @@ async def of_member(
 
 @contextlib.asynccontextmanager
 async def _started(members: int) -> AsyncIterator[list[Running]]:
-    """Run the members of a cluster on a disk that costs nothing."""
+    """Run the members of a cluster on a disk that costs nothing, and without their ticks."""
     urls = [f"http://127.0.0.1:{free_port()}" for _ in range(members)]
     together = ",".join(f"m{number}={url}" for number, url in enumerate(urls))
     with tempfile.TemporaryDirectory(dir=shared_memory()) as folder:
@@ -337,7 +331,15 @@ async def _started(members: int) -> AsyncIterator[list[Running]]:
                 )
                 for number, url in enumerate(urls)
             ]
-            yield await asyncio.gather(*map(stack.enter_async_context, starting))
+            started = await asyncio.gather(*map(stack.enter_async_context, starting))
+            await asyncio.sleep(0.2)
+            for each in started:
+                ticker = each.node._loop._ticker
+                assert ticker is not None
+                ticker.cancel()  # Ticks belong to no put.
+                # A stopping leader may choose a stopped successor, and only ticks end that wait.
+                stack.callback(each.node._loop.start)
+            yield started
 
 
 def of_machine() -> tuple[float, _Tracer]:

@@ -20,7 +20,7 @@ from statistics import median
 
 import uvloop
 
-from coordinator_sdk import Client, RetryPolicy
+from coordinator_sdk import Client
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.bench.measure import disk_sync, machine_facts
 from tests.bench.report import PAGE, ROOT, number, replaced
@@ -124,9 +124,7 @@ async def longest_silence(members: Members) -> float:
             moments.append(time.perf_counter())
 
     serving, *others = await leader_first(members)
-    async with Client(
-        serving.url, *(member.url for member in others), retry=RetryPolicy(deadline=None)
-    ) as client:
+    async with Client(serving.url, *(member.url for member in others), timeout=None) as client:
         writing = asyncio.create_task(write(client))
         await asyncio.sleep(0.5)
         killed = time.perf_counter()

@@ -24,7 +24,7 @@ HOLDERS = 6
 LOCKS = 2
 TTL = 30.0
 """Longer than any restart takes: no session ends by time."""
-RETRY = RetryPolicy(deadline=None, base=0.02, cap=0.2)
+RETRY = RetryPolicy(base=0.02, cap=0.2)
 CATCH_UP_SECONDS = 60.0
 
 Change = tuple[int, bytes, bytes | None]
@@ -94,7 +94,7 @@ class Load:
         pace: float = 0.0,
         **options: Any,
     ) -> None:
-        self._options = {"retry": RETRY, "connect_timeout": 60, **options}
+        self._options = {"retry": RETRY, "timeout": None, "connect_timeout": 60, **options}
         self._ttl, self._pace = ttl, pace
         self.urls = url.split(",")
         self.notes = Notes()

@@ -18,7 +18,6 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client
-from coordinator_sdk.errors import ConnectFailed
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.broken import VARIABLE
 from tests.chaos.load import Load
@@ -177,9 +176,8 @@ async def test_a_wiped_member_is_refused(tmp_path: Path):
         victim = (await asyncio.to_thread(cluster.followers))[0]
         await asyncio.to_thread(victim.stop)
         victim.wipe()
-        with pytest.raises(ConnectFailed):
-            await asyncio.to_thread(victim.start, START_SECONDS)
-        assert "data directory" in victim.output()
+        victim.spawn()
+        await until(lambda: "coordctl member remove" in victim.output(), deadline=START_SECONDS)
         await load.until_acknowledged(CHANGES)
 
 

@@ -105,6 +105,7 @@ async def save_and_restore(cluster):
             *("--initial-advertise-peer-urls", member.peer_url),
         )
         assert restored.returncode == 0, restored.stderr
+        member.options.append("--skip-recovery-wait")
 
 
 @pytest.mark.parametrize("slip", [rename, delete, truncate])

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import os
-import urllib.request
 from pathlib import Path
 
 import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.ops import put
-from tests.support.processes import running
+from tests.support.processes import resident_bytes, running
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
 
-GAUGE = "process_resident_memory_bytes"
 VALUE_BYTES = 1_000_000
 PUTS = 700
 RESIDENT_BYTES_MAX = 400 << 20
@@ -47,10 +45,3 @@ async def test_memory_is_released_after_large_deletions(tmp_path: Path):
         enough = (full + deleted) / 2
         while resident_bytes(cluster.url) > enough:  # noqa: ASYNC110 - nobody tells
             await asyncio.sleep(0.1)
-
-
-def resident_bytes(url: str) -> float:
-    """Ask a member what its process holds."""
-    with urllib.request.urlopen(f"{url}/metrics", timeout=30) as answer:
-        lines = answer.read().decode().splitlines()
-    return next(float(line.split()[1]) for line in lines if line.startswith(GAUGE + " "))

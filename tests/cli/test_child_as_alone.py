@@ -1,5 +1,6 @@
 """A command behaves under coordctl as it does alone, and keeps its lock until it has ended."""
 
+import asyncio
 import contextlib
 import os
 import re
@@ -18,6 +19,7 @@ from uuid import uuid4
 import psutil
 import pytest
 
+from coordinator.cli.child import Child
 from coordinator.cli.process_tree import ProcessTree
 from tests.support.ctl import Ctl, environment
 from tests.support.platforms import needs_linux, socket_folder
@@ -364,6 +366,32 @@ def test_a_process_that_may_not_be_signalled_is_named(
         block_until("the warning", lambda: step in re.findall(r"\w+", job.read("errors")))
         (shared_folder / "finish").touch()
         job.status()
+
+
+async def test_a_stop_waits_for_a_process_that_may_not_be_signalled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its caller releases the lock next. Signals reach only the script, as under sudo."""
+    script = f"cd {tmp_path}; (touch begun; until [ -e finish ]; do sleep 0.05; done) & wait"
+    child = await Child.start(["sh", "-c", script], {}, stdin=subprocess.DEVNULL)
+    root, kill = child._process.pid, os.kill
+
+    def kill_only_script(pid: int, number: int) -> None:
+        if pid != root:
+            raise PermissionError
+        kill(pid, number)
+
+    try:
+        block_until("the step", (tmp_path / "begun").exists)
+        monkeypatch.setattr(os, "kill", kill_only_script)
+        monkeypatch.setattr(os, "killpg", kill_only_script)
+        stopping = asyncio.create_task(child.stop(0))
+        await child._process.wait()
+        await asyncio.sleep(0)
+        assert not stopping.done()
+    finally:
+        (tmp_path / "finish").touch()
+    await stopping
 
 
 @pytest.mark.parametrize(("number", "is_direct"), [(SIGTERM, False), (SIGKILL, True)])

@@ -68,19 +68,14 @@ def test_a_transaction_is_read_from_standard_input(ctl: Ctl) -> None:
     assert (done.returncode, done.stdout, "`nonsense`" in done.stderr) == (3, "", True)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_txn_reads_windows_encodings(ctl: Ctl, encoding: str) -> None:
-    """txn reads what Notepad and PowerShell save: byte order marks, UTF-16, CRLF."""
+def test_txn_reads_only_utf8(ctl: Ctl) -> None:
+    """txn reads a byte order mark and CRLF, as Notepad saves them, and refuses UTF-16."""
     text = 'create("windows") > "0"\r\n\r\n\r\nput größe "ein meter"\r\n'
-    assert ctl.ok("txn", stdin=text.encode(encoding)) == "FAILURE\n\nOK\n"
+    for encoding in ("utf-16", "utf-16-le"):
+        refused = ctl.run("txn", stdin=text.encode(encoding))
+        assert (refused.returncode, "UTF-8" in refused.stderr) == (3, True)
+    assert ctl.ok("txn", stdin=text.encode("utf-8-sig")) == "FAILURE\n\nOK\n"
     assert ctl.ok("get", "größe") == "größe\nein meter\n"
-
-
-def test_a_value_of_two_words_needs_quotes(ctl: Ctl) -> None:
-    """put ignores extra arguments, as etcdctl does, but warns about them."""
-    done = ctl.run("put", "greeting", "hello", "world")
-    assert (done.returncode, done.stdout) == (0, "OK\n")
-    assert done.stderr.startswith("warning: 'world' is ignored; put a value with spaces in")
 
 
 def test_lease_commands(ctl: Ctl) -> None:

@@ -67,6 +67,16 @@ def test_blame_of_a_consumer_group(ctl: Ctl, server: CoordinatorProcess) -> None
     assert len(rows) == 2
 
 
+def test_blame_of_a_topic_omits_the_indexes_of_groups(server: CoordinatorProcess) -> None:
+    """Their keys begin with the topic's name, but they belong to the groups."""
+    with Client(server.url) as client:
+        client.topics.create("indexed")
+        with client.topics.consume("indexed", group="reader", headers={"a": "b"}) as consumer:
+            assert consumer.receive(timeout=0) is None
+        lines = client.cluster.blame(domain="topics", name="indexed").lines
+    assert [line.what for line in lines if "reader" in line.what] == []
+
+
 def test_the_history_of_a_lock_is_human_readable(ctl: Ctl, server: CoordinatorProcess) -> None:
     """The history shows who acquired a lock, when, for how long, and how that ended; `-w json`
     prints the records."""

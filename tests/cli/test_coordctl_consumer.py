@@ -38,7 +38,9 @@ def test_a_command_consumes_messages_and_leaves_dead_letters(
     assert letter["reason"] == "exit status 1"
     assert ctl.ok("consumer", "replay", "sales", letter["id"]) == "1 dead letters replayed\n"
     assert ctl.run(*run[:-1], "--count=1", "--", "false").returncode == 0
-    assert ctl.ok("consumer", "drop", "sales") == "1 dead letters dropped\n"
+    for refused in (("drop", "sales"), ("set", "sales", "--start=earliest")):
+        assert ctl.run("consumer", *refused).returncode
+    assert ctl.ok("consumer", "drop", "sales", "--all") == "1 dead letters dropped\n"
     again = ctl.ok("consumer", "rewind", "sales", "--since=1h")
     assert again == "consumer group sales rewound\n"
     assert "sold.books: 3 unread" in ctl.ok("consumer", "show", "sales")

@@ -86,9 +86,10 @@ def test_doctor_reports_an_unhealthy_member() -> None:
     """Alarms, a full quota, a slow disk, many open files and an expiring certificate are
     reported."""
     expiry = ("coordinator_tls_expiry_timestamp_seconds", 'file="x"', NOW + 60)
-    files = [("process_open_fds", "", 90.0), ("process_max_fds", "", 100.0)]
+    overdue = ("coordinator_tls_renewal_overdue_timestamp_seconds", 'file="x"', NOW - 60)
+    metrics = [("process_open_fds", "", 90.0), ("process_max_fds", "", 100.0), expiry, overdue]
     status = standing(1, 1, alarms=["NOSPACE"], bytes_used=90)
-    found = levels(MemberReport("a", status=status, commit_seconds=2.0, metrics=[*files, expiry]))
+    found = levels(MemberReport("a", status=status, commit_seconds=2.0, metrics=metrics))
     assert found["a alarm"] == "fail"
     for check in ("a commit", "a space", "a open files", 'a certificate file="x"'):
         assert found[check] == "warn"
@@ -254,15 +255,16 @@ class Names:
         return () if record is None else (record,)
 
 
-async def test_endpoints_come_from_srv_records() -> None:
+async def test_endpoints_come_from_srv_records(monkeypatch: pytest.MonkeyPatch) -> None:
     """TLS records come first, plain ones only on request; etcd's record names work too."""
-    names: Any = Names(etcd_client_ssl=Srv("a", 1), etcd_client=Srv("b", 2))
-    both = await srv.endpoints_of("x", "", allow_insecure=True, resolver=names)
+    names = Names(etcd_client_ssl=Srv("a", 1), etcd_client=Srv("b", 2))
+    monkeypatch.setattr(srv, "Resolver", lambda: names)
+    both = await srv.endpoints_of("x", "", allow_insecure=True)
     assert both == ["https://a:1", "http://b:2"]
-    safe = await srv.endpoints_of("x", "", allow_insecure=False, resolver=names)
+    safe = await srv.endpoints_of("x", "", allow_insecure=False)
     assert safe == ["https://a:1"]
     with pytest.raises(CommandError, match="no SRV records for _coordinator-client-ssl-east"):
-        await srv.endpoints_of("x", "east", allow_insecure=True, resolver=names)
+        await srv.endpoints_of("x", "east", allow_insecure=True)
 
 
 def test_table_columns_line_up() -> None:

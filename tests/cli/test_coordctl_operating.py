@@ -21,7 +21,7 @@ def as_etcdctl(ctl: Ctl, *args: str) -> subprocess.CompletedProcess[str]:
         ctl.command(*args),
         capture_output=True,
         text=True,
-        env={**environment(ctl.endpoint), "ETCDCTL_API": "3"},
+        env={**environment(ctl.endpoint), "ETCDCTL_API": "3", "COORDCTL_LOCK_STYLE": "etcd"},
         timeout=PATIENCE_SECONDS,
     )
 
@@ -111,7 +111,10 @@ def test_doctor_checks_every_member(ctl: Ctl) -> None:
 def test_events_and_metrics_show_recent_history(ctl: Ctl) -> None:
     """events lists what happened and since when the member has observed; metrics prints time
     series."""
-    with Client(f"http://{ctl.endpoint}") as client, client.services.register("gone", port=1):
+    with (
+        Client(f"http://{ctl.endpoint}") as client,
+        client.services.register("gone", address="127.0.0.1", port=1),
+    ):
         pass
     while "of service 'gone' deregistered" not in (printed := ctl.ok("events")):
         pass
@@ -155,7 +158,7 @@ def test_shells_complete_commands(shell: str, ctl: Ctl) -> None:
 
 
 def test_locks_use_etcds_recipe_in_etcdctl_mode(ctl: Ctl) -> None:
-    """With ETCDCTL_API=3 a lock is a key of etcd's recipe, and a failed command exits with 1."""
+    """In etcd's style, a lock is a key of etcd's recipe, and a failed command exits with 1."""
     code = "import os; print(os.environ['ETCD_LOCK_KEY'])"
     done = as_etcdctl(ctl, "lock", "recipe", "--", sys.executable, "-c", code)
     assert (done.returncode, done.stderr) == (0, "")
@@ -165,21 +168,18 @@ def test_locks_use_etcds_recipe_in_etcdctl_mode(ctl: Ctl) -> None:
     assert ctl.ok("get", "recipe/", "--prefix") == ""
 
 
-@pytest.mark.parametrize("command", ["lock warned", "elect warned me", "elect --listen warned"])
-def test_etcdctl_mode_warns_on_a_terminal(ctl: Ctl, command: str) -> None:
-    """A variable in somebody's profile must not silently select another lock or election."""
-    screen, terminal = os.openpty()
-    variables = {**environment(ctl.endpoint), "ETCDCTL_API": "3"}
-    arguments = ctl.command(*command.split())
-    with (
-        open(screen) as lines,
-        subprocess.Popen(arguments, env=variables, stderr=terminal) as process,
-    ):
-        os.close(terminal)
-        try:
-            assert "ETCDCTL_API=3" in lines.readline()
-        finally:
-            process.kill()
+def test_etcdctl_api_selects_no_lock(ctl: Ctl) -> None:
+    """The variable may be a script's or a profile's, so the caller must choose."""
+    profile = {"ETCDCTL_API": "3"}
+    for line in ("lock chosen echo ran", "elect chosen me", "elect --listen chosen"):
+        done = ctl.run(*line.split(), more=profile)
+        assert (done.returncode, done.stdout) == (128, "")
+    assert ctl.run("elect", "chosen", "--", "true", more=profile).returncode == 0
+    ctl.start("lock", "chosen").shows("chosen/")
+    for style, printed in (("coordinator", ""), ("etcd", "ran\n")):
+        timeout = "20s" if printed else "0"
+        words = f"lock chosen --lock-style={style} --timeout={timeout} echo ran".split()
+        assert ctl.run(*words, more=profile).stdout == printed
 
 
 def test_a_leader_runs_a_command(ctl: Ctl) -> None:

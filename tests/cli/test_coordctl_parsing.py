@@ -34,7 +34,6 @@ from coordinator_sdk.protocol.kv import (
     TxnResult,
 )
 from coordinator_sdk.protocol.locks import LockHolder, LockInfo
-from coordinator_sdk.testing import free_port
 
 
 def parse(*words: str) -> argparse.Namespace:
@@ -180,7 +179,7 @@ def test_a_lock_may_have_any_name() -> None:
     assert parse("lock", "ls").run is not parse("lock", "x").run
     named = parse("lock", "--name", "ls", "--", "cmd", "-x")
     assert (named.name, named.args, named.run) == ("ls", ["cmd", "-x"], parse("lock", "x").run)
-    assert parse("lock", "x", "ls", "-w", "json").args == ["x", "ls"]
+    assert parse("lock", "x", "-w", "json", "ls").args == ["x", "ls"]
 
 
 @pytest.mark.medium
@@ -272,18 +271,10 @@ def test_words_are_split_as_in_a_shell() -> None:
     assert txn.words("put 'a b' c") == ["put", "a b", "c"]
 
 
-@pytest.mark.parametrize(
-    ("line", "left_out"),
-    [("put note plain words here", "words here"), ("del a b c", "c"), ("get a b c d", "c d")],
-)
-def test_extra_words_are_ignored_with_a_warning(
-    line: str, left_out: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """Extra words are ignored, as in etcdctl, with a warning that says how to quote them."""
-    assert txn.op_of(line) == txn.op_of(line.removesuffix(f" {left_out}"))
-    printed = capsys.readouterr().err
-    assert f"warning: {left_out!r} is ignored; " in printed
-    assert printed.endswith("with spaces in quotes\n")
+@pytest.mark.parametrize("line", ["put note plain words here", "del a b c", "get a b c d"])
+def test_extra_words_are_refused(line: str) -> None:
+    with pytest.raises(CommandError):
+        txn.op_of(line)
 
 
 def test_a_quote_has_to_be_closed() -> None:
@@ -397,33 +388,6 @@ def test_put_prompts_for_a_value_only_at_a_terminal(
     flags = parse("put", "greeting")
     assert kv.put_of(flags, flags.args).value == b"hello"
     assert ("Ctrl-D" in capsys.readouterr().err) == is_terminal
-
-
-@pytest.mark.medium
-@pytest.mark.parametrize(
-    ("words", "meant"),
-    [
-        ("lock list", "lock ls"),
-        ("lock list prefix", "lock ls"),
-        ("lock status deploy", "lock show"),
-        ("lock unlock deploy", "lock force-release"),
-        ("lock acquire deploy -- true", "lock NAME"),
-        ("elect ls", "election ls"),
-        ("elect status scheduler", "election show"),
-        ("lock lists", ""),
-        ("lock --name list", ""),
-        ("lock status -- deploy", ""),
-        ("elect status host -- deploy", ""),
-        ("elect --listen status", ""),
-    ],
-)
-def test_a_guessed_subcommand_gets_a_warning(
-    words: str, meant: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """The warning names the likely command before coordctl connects, and refuses nothing."""
-    unreachable = [f"--endpoints=127.0.0.1:{free_port()}", "--dial-timeout=10ms"]
-    assert main([*unreachable, *words.split()]) == errors.BAD_CONNECTION
-    assert (f"`coordctl {meant}" in capsys.readouterr().err) == bool(meant)
 
 
 @pytest.mark.medium

@@ -46,22 +46,29 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
 
 
 def test_lines_are_decoded_as_text(server: CoordinatorProcess) -> None:
-    """Lines lose their byte-order mark and become UTF-8; a whole payload stays binary."""
+    """Lines lose their byte-order mark, and UTF-16 is refused; a whole payload stays binary."""
     ctl, text = Ctl(f"127.0.0.1:{server.port}"), "größe\r\n\r\nb\r\n"
-    for data in (text.encode("utf-8-sig"), text.encode("utf-16"), b"\xe9\rb"):
+    assert ctl.run("topic", "publish", "saved", "--lines", stdin=text.encode("utf-16")).returncode
+    for data in (text.encode("utf-8-sig"), b"\xe9\rb"):
         ctl.ok("topic", "publish", "saved", "--lines", stdin=data)
     ctl.ok("topic", "publish", "saved", stdin=text.encode("utf-16"))
     with (
         sync.Client(server.url) as client,
         client.topics.subscribe("saved", start="earliest") as messages,
     ):
-        payloads = [message.payload for message in islice(messages, 7)]
-    assert payloads == [*["größe".encode(), b"b"] * 2, b"\xe9", b"b", text.encode("utf-16")]
+        payloads = [message.payload for message in islice(messages, 5)]
+    assert payloads == ["größe".encode(), b"b", b"\xe9", b"b", text.encode("utf-16")]
 
 
 def test_unicode_separators_end_no_line(server: CoordinatorProcess) -> None:
     """JSON Lines may contain them unescaped."""
     ctl, line = Ctl(f"127.0.0.1:{server.port}"), "a\u2028b\u2029c\x85d\fe\vf\x1cg\n"
-    for sequence, encoding in enumerate(("utf-8", "utf-16"), 1):
+    for sequence, encoding in enumerate(("utf-8", "utf-8-sig"), 1):
         printed = ctl.ok("topic", "publish", "whole", "--lines", stdin=line.encode(encoding))
         assert printed == f"{sequence}\n"
+
+
+def test_a_topic_s_size_limit_takes_a_unit(server: CoordinatorProcess) -> None:
+    Ctl(server.url).ok("topic", "create", "sized", "--max-bytes", "10MiB")
+    with sync.Client(server.url) as client:
+        assert client.topics.get("sized").retention.max_bytes == 10 << 20

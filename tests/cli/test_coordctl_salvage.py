@@ -156,7 +156,7 @@ def test_a_killed_server_is_recovered(killed: Killed, data: Path, tmp_path: Path
     assert OFFLINE.run("snapshot", "salvage", str(data), str(data / "state.db")).returncode
     assert {path: path.read_bytes() for path in data.iterdir()} == before
     OFFLINE.ok("snapshot", "restore", backup, "--data-dir", str(new))
-    with running(new) as server:
+    with running(new, options=["--skip-recovery-wait"]) as server:
         with pytest.raises(Unauthenticated), Client(server.url) as visitor:
             visitor.kv.get("last")
         with Client(server.url, auth=Password("root", PASSWORD)) as client:

@@ -126,7 +126,10 @@ def test_a_backup_under_load_restores(tmp_path: Path) -> None:
             )  # fmt: skip
             assert "sessions have ended" in output
             old.kill()
-            with running(tmp_path / "new", port=old.port) as new, Client(new.url) as later:
+            with (
+                running(tmp_path / "new", port=old.port, options=["--skip-recovery-wait"]) as new,
+                Client(new.url) as later,
+            ):
                 for name, number in before.items():
                     found = later.kv.get(f"load/{name}")
                     assert found is not None
@@ -136,7 +139,7 @@ def test_a_backup_under_load_restores(tmp_path: Path) -> None:
                 with pytest.raises((ClusterMismatch, CoordinatorError)):
                     client.kv.put("guarded", "3", guard=held)
                 with later.locks.lock("backup") as again:
-                    assert again.token > held.token + (1 << 40)
+                    assert again.token > held.token + 1000
                     later.kv.put("guarded", "4", guard=again)
                 kept = later.kv.get("guarded")
                 assert kept is not None
@@ -267,7 +270,7 @@ def test_members_are_restored_from_one_file(ctl: Ctl, backup: Path, tmp_path: Pa
         created.append(json.loads(output))
     assert created[0]["cluster"] == created[1]["cluster"]
     assert created[0]["member"] != created[1]["member"]
-    assert created[0]["revision"] == created[1]["revision"] > 1 << 40
+    assert created[0]["revision"] == created[1]["revision"] >= read_history(backup).revision
 
 
 def test_a_restored_cluster_runs(ctl: Ctl, backup: Path, tmp_path: Path) -> None:
@@ -293,7 +296,7 @@ def test_a_restored_cluster_runs(ctl: Ctl, backup: Path, tmp_path: Path) -> None
             found = client.kv.get("key/7")
             assert found is not None
             assert found.value == b"27"
-            assert client.kv.put("key/7", "on").revision > 1 << 40
+            assert client.kv.put("key/7", "on").revision > found.mod_revision + 1000
             assert sorted(one.name for one in client.cluster.members()) == ["a", "b", "c"]
     finally:
         for member in members:
@@ -316,7 +319,7 @@ def test_a_backup_is_restored_into_a_shared_log(ctl: Ctl, backup: Path) -> None:
         value = client.kv.get("key/7")
         assert value is not None
         assert value.value == b"27"
-        assert client.kv.put("key/7", "on").revision > 1 << 40
+        assert client.kv.put("key/7", "on").revision > value.mod_revision + 1000
         assert client.cluster.status().engine == "etcd"
 
 

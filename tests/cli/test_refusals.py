@@ -121,17 +121,15 @@ def test_disarm_warns_of_an_alarm_that_stays(ctl: Ctl) -> None:
 
 async def test_doctor_does_not_take_one_slow_login_for_a_slow_commit(ctl: Ctl) -> None:
     """A second, faster sample replaces the first."""
-    flags, _ = build_parser().parse_known_args(["doctor", *ADMIN])
-    report = MemberReport(ctl.endpoint, commit_seconds=math.inf)
+    flags, _ = build_parser().parse_known_args(["doctor", "--endpoints", ctl.endpoint, *ADMIN])
+    report = MemberReport(context_of(flags).endpoints[0], commit_seconds=math.inf)
     await confirm_slow_commit(context_of(flags), report)
     assert report.commit_seconds not in (None, math.inf)
 
 
 @pytest.mark.slow
-async def test_doctor_does_not_ask_for_a_login_before_auth_init(tmp_path, monkeypatch):
-    """In a pod, it reaches the other members as a remote client."""
+async def test_doctor_does_not_ask_for_a_login_before_auth_init(tmp_path):
     async with in_process.running(tmp_path, require_auth=True) as member:
-        monkeypatch.setattr("coordinator.api.login.authentication.is_this_machine", lambda _: False)
         remote = Ctl(f"http://127.0.0.1:{member.port}")
         done = await asyncio.to_thread(remote.run, "doctor", "-w", "json", "--dial-timeout=3s")
     (finding,) = json.loads(done.stdout)

@@ -321,8 +321,8 @@ def announce(config, node):
 urls = {f"listen-{kind}-urls": "http://127.0.0.1:0" for kind in ("client", "peer")}
 sys.exit(serve(resolve({"data-dir": sys.argv[1], **urls}, {}), announce))
 """
-UNUSED = {"alembic", "mako", "pytest", "httpx", "jose"}
-"""What only migrating, testing or other programs need."""
+UNUSED = {"alembic", "mako", "pytest", "httpx", "jose", "cryptography"}
+"""What only migrating, testing, TLS or other programs need."""
 
 
 @pytest.mark.slow
@@ -381,3 +381,16 @@ def test_sighup_never_stops_a_member(tmp_path: Path, program: str) -> None:
             assert member.wait() == 0
         finally:
             member.kill()
+
+
+def test_only_a_new_lone_server_refuses_etcds_member_list(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The variables that `member add` prints do not lead to a separate cluster silently."""
+    members, command = "default=http://127.0.0.1:2380", ["serve", f"--data-dir={tmp_path}"]
+    monkeypatch.setenv("ETCD_INITIAL_CLUSTER", members)
+    monkeypatch.setattr(serve, "serve", Mock(return_value=0))
+    assert main(command) == 2
+    assert main([*command, f"--initial-cluster={members}"]) == 0
+    (tmp_path / "state.db").touch()
+    assert main(command) == 0

@@ -1,11 +1,9 @@
 """A restart waits for the clients' standbys, but not for clients that never open one."""
 
 import asyncio
-import re
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
-from urllib.error import URLError
 
 import pytest
 import yaml
@@ -25,7 +23,7 @@ def unreachable(seconds: float) -> tuple[float, float]:
 
 
 def stopped(seconds: float) -> tuple[float, float]:
-    raise URLError(ConnectionRefusedError())
+    raise ConnectionRefusedError
 
 
 @pytest.mark.parametrize(
@@ -76,8 +74,9 @@ def pre_stop_arguments(repository: Path) -> list[str]:
     documents = yaml.safe_load_all((repository / "deploy/kubernetes/coordinator.yaml").read_text())
     (members,) = (document for document in documents if document["kind"] == "StatefulSet")
     (container,) = members["spec"]["template"]["spec"]["containers"]
-    script = container["lifecycle"]["preStop"]["exec"]["command"][-1]
-    return str(re.findall(r"coordctl (endpoint ready(?: --\S+)+)", script)[0]).split()
+    program, *arguments = container["lifecycle"]["preStop"]["exec"]["command"]
+    assert program == "coordctl"
+    return arguments
 
 
 @pytest.mark.slow

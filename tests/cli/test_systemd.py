@@ -16,6 +16,7 @@ from coordinator.config import resolve
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator_sdk.testing import CoordinatorProcess, free_port
+from tests.node.membership.booting import booted, closed
 from tests.support.platforms import needs_linux, socket_folder
 
 
@@ -54,22 +55,24 @@ def test_an_abstract_notify_socket_works() -> None:
 
 @pytest.mark.medium
 async def test_a_waiting_member_names_its_missing_peer(
-    listener: socket.socket, tmp_path: Path, caplog: pytest.LogCaptureFixture
+    listener: socket.socket, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch
 ) -> None:
     """The first of two members names the one that it waits for, and asks systemd for more time."""
-    own, other = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+    own, other = sorted(f"http://127.0.0.1:{free_port()}" for _ in range(2))
     flags = {
         "name": "a",
         "data-dir": str(tmp_path / "a"),
         "listen-peer-urls": own,
         "initial-cluster": f"a={own},b={other}",
     }
+    await closed(await booted(resolve(flags, {})))
     node = Node(resolve(flags, {}), [], RaftEngine())
     systemd = Systemd({"NOTIFY_SOCKET": listener.getsockname()})
+    monkeypatch.setattr("coordinator.cli.server.systemd.FIRST_SECONDS", 0.001)
     wanted = f"majority of the members is needed, and there is no link to {other}"
     with caplog.at_level(logging.INFO):
         starting = asyncio.create_task(node.start())
-        async with reporting_startup(node, systemd, 0.001):
+        async with reporting_startup(node, systemd):
             while wanted not in caplog.text:  # noqa: ASYNC110 - the log tells nobody
                 await asyncio.sleep(0.001)
     printed = listener.recv(4096)

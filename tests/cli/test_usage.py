@@ -77,7 +77,6 @@ WRONG_ARGUMENTS = [
     ("role revoke-permission", "r", "<key>"),
     ("discovery status", "", "<url"),
     ("once", "job", "<command>"),
-    ("once", "job extra -- true", "'extra'"),
     ("consumer run", "group -- cat file", "<pattern>"),
     ("service register", "web -- sleep 1", "<address:port>"),
     ("service register", "web 127.0.0.1:1 sleep", "'sleep'"),

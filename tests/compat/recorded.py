@@ -10,6 +10,7 @@ import asyncio
 import json
 import os
 import re
+import shutil
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -50,6 +51,27 @@ def of_etcdctl(corpus: Path) -> set[str]:
         for case in cases(corpus)
         if OF_ETCDCTL.match(case.get("expect", {}).get("stdout", ""))
     }
+
+
+def as_for_coordctl(corpus: Path, folder: Path) -> Path:
+    """Write a copy of a file and its runner, with the one intended difference of coordctl.
+
+    etcdctl ignores a third argument of ``put``, ``get`` and ``del``. coordctl must refuse such a
+    line, and must then give the recorded output without that argument.
+    """
+    lines = []
+    for case in cases(corpus):
+        words = case.get("args", [])
+        has_flags = any(str(word).startswith("-") for word in words)
+        if len(words) > 3 and words[0] in ("put", "get", "del") and not has_flags:
+            refusal = {"exit": 128, "stdout": "", "stderr": ""}
+            lines.append(case | {"id": f"{case['id']}.refused", "expect": refusal})
+            words = words[:3]
+        lines.append(case | {"args": words})
+    shutil.copytree(corpus.parent, folder, dirs_exist_ok=True, copy_function=shutil.copyfile)
+    folder.chmod(0o700)
+    (copy := folder / corpus.name).write_text("".join(f"{json.dumps(one)}\n" for one in lines))
+    return copy
 
 
 async def replayed(

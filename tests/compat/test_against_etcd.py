@@ -12,8 +12,7 @@ import pytest
 from tests.compat.etcd import etcd
 from tests.compat.random_runs import REQUESTS, SEEDS
 from tests.server.etcd.client import Grpc, Refused, connected
-from tests.server.etcd.starting import settled
-from tests.support.member import running
+from tests.server.etcd.starting import alone
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -152,9 +151,8 @@ async def test_random_requests_get_the_same_responses_as_on_etcd(
     """Random puts, ranges, deletions, nested transactions, compactions and leases are answered
     as a real etcd answers them: results, headers, codes and texts."""
     dice = Dice(seed)
-    async with etcd(tmp_path, repository) as port, running(tmp_path / "member") as member:
-        await settled(member.port, 1)
-        async with connected(member.port) as ours, connected(port) as theirs:
+    async with etcd(tmp_path, repository) as port, alone(tmp_path) as own_port:
+        async with connected(own_port) as ours, connected(port) as theirs:
             for number in range(REQUESTS):
                 method, fields = dice.request()
                 mine, wanted = await asyncio.gather(

@@ -188,7 +188,7 @@ async def _begun(program: str, port: int, *words: str) -> asyncio.subprocess.Pro
     return await asyncio.create_subprocess_exec(
         *(*PROGRAMS[program], f"--endpoints=127.0.0.1:{port}", *words),
         stdout=asyncio.subprocess.PIPE,
-        env=os.environ | {"ETCDCTL_API": "3"},
+        env=os.environ | {"ETCDCTL_API": "3", "COORDCTL_LOCK_STYLE": "etcd"},
     )
 
 
@@ -213,7 +213,7 @@ async def _run(program: str, port: int, words: str, stdin: str, folder: Path) ->
         stderr=asyncio.subprocess.STDOUT,
         cwd=folder,
         env={n: v for n, v in os.environ.items() if not n.startswith(("ETCDCTL_", "COORDCTL_"))}
-        | {"ETCDCTL_API": "3"},
+        | {"ETCDCTL_API": "3", "COORDCTL_LOCK_STYLE": "etcd"},
     )
     async with asyncio.timeout(30):
         printed, _ = await process.communicate(stdin.encode())

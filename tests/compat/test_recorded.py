@@ -9,6 +9,7 @@ import pytest
 
 from tests.compat.etcd import PYPI, EtcdServer, etcd_program, running_etcd
 from tests.compat.recorded import (
+    as_for_coordctl,
     cases,
     corpora,
     differences,
@@ -76,12 +77,16 @@ async def test_outputs_match_with_etcdctl_of_another_release(
 
 
 @pytest.mark.process
-async def test_recorded_outputs_match_with_coordctl(conformance_dir: Path, tmp_path: Path) -> None:
+async def test_recorded_outputs_match_with_coordctl(
+    conformance_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """coordctl exits and prints as etcdctl did, except for etcdctl's own name and usage."""
+    monkeypatch.setenv("COORDCTL_LOCK_STYLE", "etcd")  # ETCDCTL_API=3 alone selects no lock.
     with socket_folder() as folder, coordctl_file(Path(folder)) as program:
         async with running(tmp_path / "data") as member:
             for corpus in corpora(conformance_dir):
-                found = await replayed(corpus, member.port, tmp_path, program, (), "--no-stderr")
+                copy = as_for_coordctl(corpus, tmp_path / "recorded")
+                found = await replayed(copy, member.port, tmp_path, program, (), "--no-stderr")
                 assert found
                 assert differences(found, but=of_etcdctl(corpus)) == {}
 

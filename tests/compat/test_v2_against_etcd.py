@@ -13,8 +13,8 @@ import pytest
 
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
 from tests.compat.random_runs import REQUESTS, SEEDS
+from tests.server.etcd.starting import alone
 from tests.server.etcd_v2.client import Keys
-from tests.support.member import running
 from tests.support.waiting import poll
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
@@ -100,8 +100,8 @@ async def test_responses_are_the_same(seed: int, tmp_path: Path, repository: Pat
     random, seen = Random(seed), [("/a", 1)]
     async with (
         running_etcd(EtcdServer(etcd_program(repository), tmp_path, "--enable-v2")) as etcd,
-        running(tmp_path / "data", enable_v2=True) as member,
-        Keys(member.url) as ours,
+        alone(tmp_path, "--enable-v2") as port,
+        Keys(f"http://127.0.0.1:{port}") as ours,
         Keys(etcd.url) as theirs,
     ):
 
@@ -110,7 +110,7 @@ async def test_responses_are_the_same(seed: int, tmp_path: Path, repository: Pat
 
         await poll(has_version)  # Storing its version advances etcd's index.
         while await index_of(ours) < await index_of(theirs):
-            await member.request("PUT", "/v1/kv/padding")
+            await ours.put(f"http://127.0.0.1:{port}/v1/kv/padding")
         async with (
             ours.events("/", recursive=True) as our_events,
             theirs.events("/", recursive=True) as their_events,

@@ -39,6 +39,8 @@ def test_the_loss_of_all_data_volumes(kubernetes: Node) -> None:
         kubernetes.run(f"{AS_ROOT} put kept yes")
         wait_for_a_backup()  # This one may have begun before the write.
         wait_for_a_backup()
+        names = kubernetes.run("find /var/lib/volumes/backups-* -name '*.db' -printf '%f\\n'")
+        (lost_cluster,) = set(re.findall(r"\b[0-9a-f]{16}(?=-\d{8}T)", names))
         kubernetes.run("kubectl delete persistentvolumeclaim data-coordinator-{0,1,2} --wait=false")
         old = of_pods(kubernetes, "metadata.uid")
         # kubectl can wait forever for the deletion of several pods that are created again.
@@ -46,7 +48,8 @@ def test_the_loss_of_all_data_volumes(kubernetes: Node) -> None:
         for pod, uid in zip(PODS, old, strict=True):
             wait_for_new_pod(kubernetes, pod, uid)
         wait_for_rollout(kubernetes)
-        assert kubernetes.run("kubectl exec coordinator-0 -- coordctl get kept") == ""
+        refusal = kubernetes.run("kubectl exec coordinator-0 -- coordctl get kept", status=2)
+        assert "not yet enabled" in refusal
         wait_for_a_backup()
 
         choice: dict[str, str] = {}
@@ -58,6 +61,7 @@ def test_the_loss_of_all_data_volumes(kubernetes: Node) -> None:
                     for file in re.finditer(
                         r"\S*?(\d+)\.db\b", kubernetes.run(filled(line, POD=pod))
                     )
+                    if lost_cluster in file[0]
                 )
                 # A file that is not a backup must change nothing.
                 kubernetes.run(f"! {section.command('restore.sh').replace('backup.db', MANIFEST)}")

@@ -104,6 +104,10 @@ class Tab:
         """Wait until it is connected."""
         expect(self.page.locator(".state")).to_have_attribute("data-state", "live")
 
+    def is_complete(self) -> None:
+        """Wait until it has fetched all its code, so that killing its member cuts off no file."""
+        expect(self.page.locator("html")).to_have_attribute("data-complete", "true")
+
     def shows(self, *texts: str | re.Pattern[str]) -> None:
         """Wait until the page's content holds all of some texts."""
         for text in texts:

@@ -21,3 +21,9 @@ def log_in(tab: Tab, user: str, password: str) -> None:
     dialog.get_by_label("User").fill(user)
     dialog.get_by_label("Password").fill(password)
     dialog.get_by_role("button", name="Log in").click()
+
+
+def token_of(tab: Tab) -> str:
+    """Return the token that the tabs share."""
+    token: str = tab.page.evaluate("JSON.parse(localStorage.coordinatorToken).token")
+    return token

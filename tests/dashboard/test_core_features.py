@@ -336,7 +336,7 @@ def test_the_focus_follows_an_instance_through_maintenance(tab: Tab, client: Cli
     expect(start).to_be_focused()
     for following in ("Return to service… pay-3", "Drain… pay-3"):
         tab.page.keyboard.press("Enter")
-        tab.page.get_by_role("dialog").get_by_label("Reason").press("Enter")
+        tab.page.get_by_role("dialog").locator("[type=submit]").press("Enter")
         expect(tab.content.get_by_role("button", name=following)).to_be_focused()
 
 

@@ -185,18 +185,6 @@ def test_a_service_has_the_same_health_everywhere(tab: Tab, client: Client) -> N
             expect(parts.nth(1)).to_have_css("color", red)
 
 
-def test_a_bookmark_with_a_former_column_is_sorted(tab: Tab, client: Client) -> None:
-    """Until 0.13.0, the health of a service had two columns, whose titles are in saved URLs."""
-    with (
-        client.services.register("a", status="critical"),
-        client.services.register("b", status="maintenance"),
-        client.services.register("c"),
-    ):
-        for order in ("-status", "-healthy"):
-            tab.open("services", filters=f"?sort-service={order}")
-            expect(tab.content.locator("tbody").get_by_role("link")).to_have_text(["c", "b", "a"])
-
-
 def test_contention_has_no_color_of_its_own(tab: Tab, client: Client) -> None:
     with client.locks.lock("held"), client.locks.lock("contended"):
         waiter = wait_in_line(client, "contended", None)

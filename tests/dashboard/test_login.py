@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Route, expect
 
 from coordinator_sdk import Password
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, running, running_cluster
 from tests.dashboard.browser import Tab, tab_of
-from tests.dashboard.steps import log_in
+from tests.dashboard.steps import log_in, token_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
@@ -84,19 +84,14 @@ def test_the_login_is_accessible(browser: Browser, guarded: ClusterProcess, them
         assert tab.violations() == []
 
 
-def test_a_login_keeps_the_place_and_hides_its_token(tab: Tab) -> None:
-    """The requested page opens after the login; scripts see no token; a new tab is logged in."""
+def test_a_login_keeps_the_place_and_sets_no_cookie(tab: Tab) -> None:
+    """The requested page opens after the login; other ports get nothing; a reload keeps it."""
     tab.page.goto(f"{tab.url}/#/locks")
     log_in(tab, "root", ROOT_PASSWORD)
     tab.is_live()
     tab.shows("nightly", "deployer")
     expect(tab.page.locator("nav")).to_contain_text("root")
-    (cookie,) = tab.page.context.cookies()
-    assert (cookie["name"], cookie["httpOnly"]) == ("coordinator_session", True)
-    assert cookie["sameSite"] == "Strict"
-    assert tab.page.evaluate("document.cookie") == ""
-    kept = "JSON.stringify([Object.values(localStorage), Object.values(sessionStorage)])"
-    assert cookie["value"] not in tab.page.evaluate(kept)
+    assert tab.page.context.cookies() == []
     tab.page.reload()
     tab.is_live()
     tab.shows("nightly")
@@ -114,7 +109,7 @@ def test_a_deleted_user_gets_the_login_form(tab: Tab, guarded: ClusterProcess) -
         root.auth.delete_user("leaver")
     expect(tab.page.get_by_role("dialog", name="Log in")).to_be_visible()
     tab.lacks("No issues")
-    tab.page.reload()  # The browser still has the cookie.
+    tab.page.reload()  # The browser still has the token.
     log_in(tab, "viewer", VIEWER_PASSWORD)
     tab.shows("No issues")
 
@@ -247,7 +242,7 @@ RECORD_OUTAGES = """() => {
 
 
 def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
-    """An open page has its cookie renewed in time, and shows neither a prompt nor an outage."""
+    """An open page has its token renewed in time, and shows neither a prompt nor an outage."""
     with (
         running(options=["--auth-token", "jwt,ttl=12s"]) as server,
         tab_of(browser, server.url) as tab,
@@ -257,15 +252,13 @@ def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
         tab.page.goto(f"{tab.url}/#/topics")
         log_in(tab, "root", ROOT_PASSWORD)
         tab.is_live()
-        # With the date fixed, even a busy machine reconnects promptly. Timers keep running.
-        tab.page.evaluate("() => { const now = Date.now(); Date.now = () => now; }")
         tab.page.evaluate(RECORD_OUTAGES)
-        seen = {tab.page.context.cookies()[0]["value"]}
+        seen = {token_of(tab)}
         for number in range(3):
             with tab.page.expect_response("**/v1/auth/renew") as renewed:
                 pass
             assert renewed.value.status == 200
-            seen.add(tab.page.context.cookies()[0]["value"])
+            seen.add(renewed.value.json()["token"])
             with Client(server.url, auth=Password("root", ROOT_PASSWORD)) as root:
                 root.topics.publish(f"after.renewal.{number}", b"1")
             tab.shows(f"after.renewal.{number}")
@@ -326,7 +319,7 @@ def test_a_login_survives_its_member(browser: Browser, guarded: ClusterProcess) 
         tab.page.goto(f"{tab.url}/#/locks")
         log_in(tab, "root", ROOT_PASSWORD)
         tab.is_live()
-        expect(tab.page.locator("html")).to_have_attribute("data-complete", "true")
+        tab.is_complete()
         member.kill()
         expect(tab.fact("member")).not_to_have_text(member.name)
         tab.is_live()
@@ -335,7 +328,8 @@ def test_a_login_survives_its_member(browser: Browser, guarded: ClusterProcess) 
 
 
 def test_a_user_changes_their_own_password(tab: Tab, guarded: ClusterProcess) -> None:
-    """A wrong current password is reported; after the change the page stays logged in."""
+    """A wrong current password is reported. After the change the page stays logged in, even if
+    its old token is refused before the new one arrives."""
     with Client(*guarded.urls, auth=Password("root", ROOT_PASSWORD)) as root:
         root.auth.add_user("changer", "first")
         root.auth.grant_role("changer", "viewing")
@@ -345,11 +339,20 @@ def test_a_user_changes_their_own_password(tab: Tab, guarded: ClusterProcess) ->
     dialog = tab.page.get_by_role("dialog", name="Change your password")
     dialog.get_by_label("New password").fill("second")
     dialog.get_by_label("Confirm password").fill("second")
-    for current in ("wrong", "first"):
-        dialog.get_by_label("Current password").fill(current)
-        dialog.get_by_role("button", name="Change password").click()
-        if current == "wrong":
-            expect(dialog.get_by_role("alert")).to_contain_text("is incorrect")
+    submit = dialog.get_by_role("button", name="Change password")
+    dialog.get_by_label("Current password").fill("wrong")
+    submit.click()
+    expect(dialog.get_by_role("alert")).to_contain_text("is incorrect")
+    dialog.get_by_label("Current password").fill("first")
+    logins: list[Route] = []
+    tab.page.route("**/v1/auth/login", lambda route: logins.append(route))
+    with tab.page.expect_websocket() as opened:  # The page tries its old token once more.
+        submit.click()
+    while not (logins and opened.value.is_closed()):
+        tab.page.wait_for_timeout(10)
+    expect(tab.page.locator(".state")).to_have_attribute("data-state", "disconnected")
+    expect(dialog).to_be_visible()
+    logins[0].continue_()
     expect(dialog).to_be_hidden()
     tab.page.reload()
     tab.shows("nightly")
@@ -417,12 +420,12 @@ def test_a_role_is_revoked_after_a_confirmation(tab: Tab, guarded: ClusterProces
 
 
 def test_a_login_works_without_the_member_that_served_the_page(browser: Browser) -> None:
-    """Without the member that issues the cookie, the page logs in over another's WebSocket."""
+    """The page logs in over another member's WebSocket."""
     with running_cluster() as cluster:
         member = cluster.followers()[0]
         with tab_of(browser, member.url) as tab:
             tab.open("topics")
-            expect(tab.page.locator("html")).to_have_attribute("data-complete", "true")
+            tab.is_complete()
             member.kill()
             with Client(cluster.leader().url) as client:
                 client.topics.publish("kept", b"1")

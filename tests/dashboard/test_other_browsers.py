@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+import httpx
 import pytest
 
 from coordinator_sdk.sync import Client
@@ -88,6 +89,32 @@ def test_the_login_form_survives_escape(window: Window) -> None:
         window.type(f"{LOGIN} input[type='password']", f"of root{ENTER}")
         window.shows("main", "kept")
         assert window.text(LOGIN) is None
+
+
+@in_firefox
+@pytest.mark.parametrize("has_failed_over", [False, True])
+def test_a_logout_revokes_the_login_and_empties_the_page(
+    window: Window, has_failed_over: bool
+) -> None:
+    with running_cluster() as cluster:
+        member, other = cluster.followers()
+        with Client(*cluster.urls, connect_timeout=60) as client:
+            client.kv.put("secret", b"only-for-root")
+            client.auth.init("of root")
+        window.open(f"{member.url}/#/keys/key/secret")
+        window.type(f"{LOGIN} input", "root")
+        window.type(f"{LOGIN} input[type='password']", f"of root{ENTER}")
+        window.shows("main", "only-for-root")
+        window.shows("html[data-complete='true']")
+        token = window.run("return JSON.parse(localStorage.coordinatorToken).token")
+        headers = {"authorization": f"Bearer {token}"}
+        assert httpx.get(f"{other.url}/v1/locks", headers=headers).status_code == 200
+        if has_failed_over:
+            member.kill()
+        window.click("nav .who button:last-of-type")
+        window.shows(f"{LOGIN} input[type='password']")
+        assert "only-for-root" not in window.run("return document.body.innerHTML")
+        assert httpx.get(f"{other.url}/v1/locks", headers=headers).status_code == 401
 
 
 @in_firefox

@@ -25,7 +25,7 @@ def test_a_killed_leader_is_seen_and_survived(browser: Browser) -> None:
             tab.open("cluster")
             row = tab.page.locator(f'.lanes [data-member="{leader.name}"]')
             expect(row).to_have_attribute("data-role", "leader")
-            expect(tab.page.locator("html")).to_have_attribute("data-complete", "true")
+            tab.is_complete()
             leader.kill()
             expect(tab.fact("member")).to_have_text(re.compile("|".join(others)))
             tab.is_live()
@@ -66,6 +66,7 @@ def test_an_outage_keeps_the_last_known_state(browser: Browser) -> None:
             client.topics.publish("before", b"1")
             tab.open("topics")
             tab.shows("before")
+            tab.is_complete()
             server.kill()
             state = tab.page.locator(".state")
             expect(state).to_have_attribute("data-state", "disconnected")
@@ -84,6 +85,7 @@ def test_a_draft_survives_a_restart(browser: Browser) -> None:
         draft = tab.content.get_by_label("Message", exact=True)
         publish = tab.content.get_by_role("button", name="Publish to orders")
         draft.fill("half a thought")
+        tab.is_complete()
         server.kill()
         expect(publish).to_have_count(0)
         server.start()
@@ -103,6 +105,9 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
         member = page.connect_to_server()
 
         def ask(message: str | bytes) -> None:
+            # A page that is greeted slowly opens further sockets, but it watches on only one.
+            if "cluster.watch" in str(message):
+                members.append(member)
             if holds and "topics.list" in str(message):
                 held.setdefault(member, []).append(message)
             else:
@@ -114,7 +119,6 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
 
         page.on_message(ask)
         member.on_message(answer)
-        members.append(member)
 
     members: list[WebSocketRoute] = []
     with running() as server, Client(server.url) as client, tab_of(browser, server.url) as tab:
@@ -130,6 +134,7 @@ def test_a_slow_answer_does_not_delay_the_next_update(browser: Browser) -> None:
             while len(heard) == known:
                 tab.page.wait_for_timeout(10)
         # On a busy machine, the page may have reconnected, and then asks again.
+        tab.is_live()
         while members[-1] not in held:
             tab.page.wait_for_timeout(10)
         holds = False
@@ -181,6 +186,8 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             with Client(survivor.url) as client:
                 client.topics.publish("afterwards", b"1")
             tab.shows("afterwards")
+            tab.is_complete()
+            late.is_complete()
             survivor.kill()
             leader.kill()
             silent = tab.page.locator("[data-outage='silent']")

@@ -30,7 +30,9 @@ def test_pages_show_the_past_as_the_sdk_reads_it(
     ):
         tab.open("overview", query=f"?rev={then}")
         tab.shows(f"at revision {then}")
-        expect(tab.page.get_by_role("slider", name="Revision")).to_have_value(str(then))
+        slider = tab.page.get_by_role("slider", name="Revision")
+        expect(slider).to_have_attribute("aria-valuetext", f"revision {then}")
+        expect(slider).to_have_value(str(then - client.cluster.status().origin))
         counted = client.kv.range(prefix=b"", revision=then, count_only=True).count
         expect(tab.fact("keys")).to_have_text(str(counted))
         expect(tab.fact("locks")).to_have_text(str(len(client.locks.list(revision=then))))
@@ -51,7 +53,7 @@ def test_pages_show_the_past_as_the_sdk_reads_it(
         tab.go("elections")
         leader = client.elections.get("scheduler", revision=then).leader
         assert leader is not None
-        tab.shows("scheduler", f"{leader.token:,}", "host-1")
+        tab.shows("scheduler", f"{leader.token}", "host-1")
         tab.lacks("late")
         tab.go("topics")
         tab.shows("orders.created", f"1 – {topics[0].last_sequence}")
@@ -80,7 +82,7 @@ def test_the_slider_works_by_keyboard(tab: Tab, client: Client, contents: Conten
     """Arrow keys and brackets step through revisions; the URL keeps the position."""
     head = client.kv.put("slider", b"1").revision
     tab.open("keys")
-    expect(tab.fact("revision")).to_have_text(f"{head:,}")
+    expect(tab.fact("revision")).to_have_text(f"{head}")
     slider = tab.page.get_by_role("slider", name="Revision")
     expect(slider).to_have_count(0)
     tab.page.get_by_role("button", name="History", exact=True).click()
@@ -89,7 +91,7 @@ def test_the_slider_works_by_keyboard(tab: Tab, client: Client, contents: Conten
     tab.shows("You are viewing the past")
     assert f"rev={head - 1}" in tab.page.url
     tab.page.keyboard.press("[")
-    expect(tab.content.locator(".banner strong")).to_have_text(f"{head - 2:,}")
+    expect(tab.content.locator(".banner strong")).to_have_text(f"{head - 2}")
     tab.page.get_by_role("button", name="Back to live").click()
     tab.lacks("You are viewing the past")
     assert "rev=" not in tab.page.url
@@ -104,22 +106,24 @@ def test_brackets_step_through_the_changes_of_a_key(tab: Tab, client: Client) ->
     expect(tab.content.locator(".scale i")).to_have_count(len(changes))
     for revision, value in zip(reversed(changes), "321", strict=True):
         tab.page.keyboard.press("[")
-        expect(tab.content.locator(".banner strong")).to_have_text(f"{revision:,}")
+        expect(tab.content.locator(".banner strong")).to_have_text(f"{revision}")
         expect(tab.fact("value")).to_have_text(value)
     tab.page.keyboard.press("[")
     tab.page.keyboard.press("]")
-    expect(tab.content.locator(".banner strong")).to_have_text(f"{changes[1]:,}")
+    expect(tab.content.locator(".banner strong")).to_have_text(f"{changes[1]}")
 
 
 def test_a_chosen_time_selects_a_revision(tab: Tab, client: Client, contents: Contents) -> None:
     """A chosen time selects the newest revision at that time; a time before all of them is
     reported."""
-    tab.open("keys")
-    tab.page.get_by_role("button", name="History", exact=True).click()
+    client.kv.put("timed", b"1")
+    client.kv.put("timed", b"2")  # Only the first revision of a second has a recorded time.
+    tab.open("keys", query=f"?rev={contents.revision}")
+    tab.shows("You are viewing the past")
     field = tab.page.get_by_label("Revision at a time")
     field.fill("2001-01-01T00:00:00")
     tab.shows("The history does not go back that far")
-    second = "new Date(Date.now() + 5000 - new Date().getTimezoneOffset() * 60000)"
+    second = "new Date(Date.now() + 600000 - new Date().getTimezoneOffset() * 60000)"
     field.fill(tab.page.evaluate(f"{second}.toISOString().slice(0, 19)"))
     tab.lacks("does not go back", "You are viewing the past")
 
@@ -136,10 +140,10 @@ def test_a_former_value_is_compared_and_restored(tab: Tab, client: Client) -> No
     diff = tab.fact("diff")
     expect(diff).to_contain_text('"b": 2')
     expect(diff).to_contain_text('"b": 3')
-    expect(tab.content).to_contain_text(f"− revision {first:,}")
+    expect(tab.content).to_contain_text(f"− revision {first}")
     old.get_by_role("button", name="Restore").click()
     tab.page.get_by_role("dialog").get_by_role("button", name="Save").click()
-    expect(tab.fact("mod-revision")).not_to_have_text(f"{last:,}")
+    expect(tab.fact("mod-revision")).not_to_have_text(f"{last}")
     assert client.kv.range("restored").kvs[0].value == b'{"a": 1, "b": 2}'
 
 

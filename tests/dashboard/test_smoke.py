@@ -20,8 +20,8 @@ OVERVIEW_BYTES_MAX = 120_000
 
 
 def test_the_cluster_page_shows_the_members(tab: Tab, cluster: ClusterProcess) -> None:
-    """The page shows the members with their roles and the verdict, at its former address too."""
-    tab.open("operations")
+    """The page shows the members with their roles and the verdict."""
+    tab.open("cluster")
     tab.shows("3 of 3 members are reachable. The cluster can tolerate 1 failure.", "Raft log")
     for member in cluster.members:
         expect(tab.page.locator(f'.lanes [data-member="{member.name}"]')).to_have_attribute(
@@ -58,7 +58,7 @@ def test_changes_show_without_a_reload(tab: Tab, client: Client) -> None:
     tab.shows("deployer", "second", "Reason: release")
     tab.go("locks")
     with client.locks.all("brief", "shortly", owner="somebody") as locks:
-        tab.shows("brief", "somebody", f"{locks.token:,}")
+        tab.shows("brief", "somebody", f"{locks.token}")
         tab.go("locks", "brief")
         tab.shows("Acquired together with shortly")
         wait_in_line(client, "brief", "next", "other")

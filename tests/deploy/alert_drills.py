@@ -43,7 +43,7 @@ def nothing() -> None:
 @contextmanager
 def critical_instance(scene: Scene) -> Iterator[GoOn]:
     """The only instance of a service can't work."""
-    with scene.client.services.register("stock", port=1) as registration:
+    with scene.client.services.register("stock", address="127.0.0.1", port=1) as registration:
         registration.set_status("critical", "no database")
         yield nothing
 
@@ -93,6 +93,16 @@ def hanging_subscriber(scene: Scene) -> Iterator[GoOn]:
 
 
 @contextmanager
+def filling_group(scene: Scene) -> Iterator[GoOn]:
+    """A consumer group holds all that its topic can keep."""
+    scene.client.topics.create("filled", max_messages=2)
+    scene.client.consumers.set("filling", "filled")
+    scene.client.topics.publish_many([("filled", b"x")] * 2)
+    yield nothing
+    scene.client.consumers.remove("filling")
+
+
+@contextmanager
 def deserted_group(scene: Scene) -> Iterator[GoOn]:
     """A consumer group has messages, and no members."""
     with scene.client.topics.consume("orders", group="deserted"):
@@ -115,7 +125,7 @@ def rejected_message(scene: Scene) -> Iterator[GoOn]:
 def missed_message(scene: Scene) -> Iterator[GoOn]:
     """Retention removes a message before its group has taken it."""
     scene.client.topics.create("brief", max_messages=1)
-    scene.client.consumers.set("late", "brief")
+    scene.client.consumers.set("late", "brief", hold=False)
     scene.client.topics.publish_many([("brief", b"x")] * 2)
     with scene.client.topics.consume("brief", group="late") as consumer:
         next(iter(consumer)).ack()
@@ -384,6 +394,7 @@ DRILLS: Final = {
     "CoordinatorLastProcessLost": Drill(crashed_leader),
     "CoordinatorLongWait": Drill(stuck_lock),
     "CoordinatorSubscriberBehind": Drill(hanging_subscriber),
+    "CoordinatorBacklogFilling": Drill(filling_group),
     "CoordinatorConsumersBehind": Drill(deserted_group),
     "CoordinatorDeadLetters": Drill(rejected_message),
     "CoordinatorMessagesLost": Drill(missed_message),

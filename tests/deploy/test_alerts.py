@@ -75,6 +75,7 @@ HEALTHY = {
     series("coordinator_services_unavailable"): "0x30",
     series("coordinator_objects_vanished", domain="elections"): "0x30",
     series("coordinator_elections_failing"): "0x30",
+    series("coordinator_consumer_groups_filling"): "0x30",
     series("coordinator_waiter_oldest_seconds", domain="locks"): "20x30",
     series("coordinator_waiter_oldest_seconds", domain="elections"): "0+60x30",
     series("coordinator_subscription_lag_seconds"): "2x30",
@@ -130,6 +131,7 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorLeadersFail": {series("coordinator_elections_failing"): "1x30"},
     "CoordinatorLongWait": {series("coordinator_waiter_oldest_seconds", domain="locks"): "0+60x30"},
     "CoordinatorSubscriberBehind": {series("coordinator_subscription_lag_seconds"): "0+60x30"},
+    "CoordinatorBacklogFilling": {series("coordinator_consumer_groups_filling"): "1x30"},
     "CoordinatorConsumersBehind": {series("coordinator_consumer_oldest_seconds"): "0+60x30"},
     "CoordinatorDeadLetters": {series("coordinator_consumer_messages", state="dead"): "3x25 4x5"},
     "CoordinatorMessagesLost": {
@@ -157,8 +159,6 @@ OTHER_DRILLS = [
     ("", STRANGER),
     ("", {'up{job="pods",instance="stranger"}': "1x5 0x25"}),
     ("", certificate(expiry=20 * DAY, overdue=0)),
-    # A member before 0.14.0 reports only the expiry.
-    ("CoordinatorCertificateExpires", {series(EXPIRY, "b", port="peer", file="x"): f"{DAY}x30"}),
     ("CoordinatorNotServing", {series("coordinator_not_serving", cause="no_link"): "1x30"}),
     ("CoordinatorSlowDisk", {series("coordinator_log_write_pending_seconds"): "0+60x30"}),
     ("CoordinatorSlowDisk", {series("coordinator_state_write_pending_seconds"): "0+60x30"}),

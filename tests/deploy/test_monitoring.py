@@ -73,7 +73,7 @@ def test_panels_have_data_and_no_alert_fires_under_normal_load(
     wanted, client, firing = queries(repository), scene.client, set[str]()
     scrapes = f'min(count_over_time(up{{job="coordinator"}}[1h])) > {WINDOW_SECONDS}'
     assert len(wanted) > 25
-    with client.services.register("orders", port=1):
+    with client.services.register("orders", address="127.0.0.1", port=1):
 
         def work() -> bool:
             for number in range(10):

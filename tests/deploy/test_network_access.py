@@ -55,7 +55,7 @@ def member_behind_nginx(
 
 def test_nginx_in_front_of_a_member(repository: Path, tmp_path: Path) -> None:
     """With the page's configuration, clients and the dashboard's pages get through nginx by TLS."""
-    with member_behind_nginx(repository, tmp_path) as (_, url):
+    with member_behind_nginx(repository, tmp_path) as (member, url):
         with Client(url, tls=TLS(ca=str(tmp_path / "ca.pem"))) as client:
             client.kv.put("by", "websocket")
         context = ssl.create_default_context(cafile=str(tmp_path / "ca.pem"))
@@ -63,6 +63,8 @@ def test_nginx_in_front_of_a_member(repository: Path, tmp_path: Path) -> None:
         change = urllib.request.Request(f"{url}/v1/kv/by", b"page", headers, method="PUT")
         with urllib.request.urlopen(change, context=context) as answer:
             assert answer.status == 200
+        with Client(member.url) as client:
+            client.auth.init("of root")
         assert httpx.post(f"{url}/prestop", verify=context, trust_env=False).status_code == 403
 
 
@@ -129,7 +131,10 @@ def test_every_panel_queries_existing_metrics(server: CoordinatorProcess, reposi
     series = {f"{name}_bucket" if kind == "histogram" else name for name, kind in kinds.items()}
     drawn = set(re.findall(r"\b(?:coordinator|etcd|process)_\w+", asked))
     assert len(drawn) > 30
-    assert drawn <= series
+    # Only the other route reveals names; the alert that uses them also fires without them.
+    assert drawn - series == {"coordinator_consumer_group_filling"}
+    with urllib.request.urlopen(f"{server.url}/v1/cluster/largest") as answer:
+        assert "# TYPE coordinator_consumer_group_filling gauge" in answer.read().decode()
 
 
 def test_a_rejected_host_name_is_reported_with_its_flag(server: CoordinatorProcess) -> None:

@@ -127,7 +127,7 @@ async def test_a_fourth_pod_joins_and_outlives_the_first_three(
         await add(client, pods[3])
     lose_volumes(*pods[:3])
     for pod in pods[:3]:
-        await waits(pod, "a member of an existing cluster has connected")
+        await waits(pod, "knows this address")
 
 
 async def test_two_of_five_are_replaced_and_later_pods_outlive_them(
@@ -148,7 +148,7 @@ async def test_two_of_five_are_replaced_and_later_pods_outlive_them(
             await add(client, pod)
     lose_volumes(*pods[:3])
     for pod in pods[:3]:
-        await waits(pod, "a member of an existing cluster has connected")
+        await waits(pod, "knows this address")
 
 
 async def test_two_empty_pods_create_no_second_cluster(pods: list[CoordinatorProcess]) -> None:
@@ -156,7 +156,7 @@ async def test_two_empty_pods_create_no_second_cluster(pods: list[CoordinatorPro
     pods[0].kill()
     lose_volumes(*pods[1:3])
     for pod in pods[1:3]:
-        await waits(pod, "not all initial members respond")
+        await waits(pod, "not all listed members respond")
     pods[0].spawn()
     for pod in pods[1:3]:
         await waits(pod, "run at this address before")

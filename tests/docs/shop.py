@@ -4,6 +4,8 @@ import os
 import re
 import shlex
 import ssl
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from http.client import HTTPResponse, HTTPSConnection
@@ -165,16 +167,16 @@ def open_shop(folder: Path) -> Iterator[Shop]:
     # A page that was loaded over TLS would ignore a member's URL without TLS.
     advertised = {"COORDINATOR_ADVERTISE_CLIENT_URLS": f"https://127.0.0.1:{member_port}"}
     with running(port=member_port, options=options.split(), environment=advertised) as member:
+        init = [sys.executable, "-m", "coordinator.cli.coordctl", "--endpoints", member.url]
+        subprocess.run([*init, "auth", "init", "--interactive=false"], input=b"secret", check=True)
         for command in printed("coordctl")[1:]:
-            coordctl(member, command)
-        with Client(member.url) as client:
-            client.auth.add_role("relay")
-            client.auth.add_user("relay", "secret")
-            client.auth.grant_role("relay", "relay")
-            coordctl(member, "role grant-permission relay topic:read default users.*")
-            coordctl(member, "role grant-permission relay session:open")
-            client.auth.init("secret")
+            coordctl(member, f"--user root:secret {command}")
         with Client(member.url, auth=Password("root", "secret")) as admin:
+            admin.auth.add_role("relay")
+            admin.auth.add_user("relay", "secret")
+            admin.auth.grant_role("relay", "relay")
+            for permission in ("topic:read default users.*", "session:open"):
+                coordctl(member, f"--user root:secret role grant-permission relay {permission}")
             shop = Shop(folder, member, admin, port)
             with shop.application:
                 shop.restart_application()

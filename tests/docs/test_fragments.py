@@ -14,7 +14,7 @@ import re
 import pytest
 
 from coordinator_sdk import Client
-from coordinator_sdk.testing import running
+from coordinator_sdk.testing import embedded, running
 from tests.docs.programs import run
 
 PAGES = (
@@ -62,3 +62,12 @@ async def test_the_examples_run_and_print_what_the_page_shows(
                     printed = capsys.readouterr().out
                 if expected:
                     assert printed == expected, source
+
+
+async def test_the_batch_loop_survives_the_loss_of_its_messages(repository):
+    """The consumer's session expires where the example inserts its batch into a database."""
+    examples = EXAMPLE.findall((repository / "docs/reference/consumers.md").read_text("utf-8"))
+    [source] = [source for source, _ in examples if "batch.append" in source]
+    with embedded() as server:
+        async with Client(server.url) as client:
+            await execute(source, {"client": client, "print": lambda _: server.expire_sessions()})

@@ -40,6 +40,7 @@ def test_a_team_is_added_limited_and_removed(
 
     [key] = re.findall(r"ck_\S+", as_root(files.pop("add.sh")))
     team = common | {"COORDINATOR_ENDPOINTS": server.url, "COORDINATOR_API_KEY": key}
+    team["COORDINATOR_NAMESPACE"] = "shop"
     printed = run(tmp_path, team, "orders.py")
     assert all(f"'{kind}'" in printed for kind in ("keys", "messages", "topics"))
     assert re.search(r"shop/cache/ +0 B +0 of 5000", as_root(files.pop("quotas.sh")))

@@ -31,7 +31,7 @@ from coordinator.node.peers.relay import Relay
 from coordinator.node.traffic import Traffic
 from coordinator.operations import keyspace, sessions
 from coordinator.operations import watches as streams
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.requests import Outcome

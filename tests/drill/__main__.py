@@ -24,6 +24,7 @@ from tests.drill.availability.firewall import FirewalledLoop
 from tests.drill.availability.page import write_page as write_availability_page
 from tests.drill.availability.results import FAULTS, SYSTEMS
 from tests.drill.availability.scenario import availability
+from tests.drill.backlog import backlog
 from tests.drill.catchup import catchup
 from tests.drill.consumers import consumers
 from tests.drill.dashboard import dashboard
@@ -32,6 +33,7 @@ from tests.drill.deploys import deploys
 from tests.drill.etcd_engine import etcd_engine
 from tests.drill.etcd_log import etcd_log
 from tests.drill.failover import failover
+from tests.drill.fleet.overload import overload
 from tests.drill.fleet.scenario import SCENARIOS, fleet
 from tests.drill.fuzz.scenario import fuzz
 from tests.drill.languages import languages
@@ -53,6 +55,7 @@ RESULTS = Path(__file__).resolve().parents[2] / "drill-results"
 DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "alone": alone,
     "availability": availability,
+    "backlog": backlog,
     "catchup": catchup,
     "consumers": consumers,
     "dashboard": dashboard,
@@ -64,6 +67,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "fleet": fleet,
     "fuzz": fuzz,
     "languages": languages,
+    "overload": overload,
     "partition": partition,
     "pauses": pauses,
     "postgres-engine": postgres_engine,

@@ -43,7 +43,7 @@ async def alone(scratch: Path, rounds: int = ROUNDS) -> dict[str, Any]:
     try:
         await asyncio.to_thread(cluster.start)
         async with Client(*cluster.urls) as client:
-            await client.services.register("web", port=80, ttl=600)
+            await client.services.register("web", address="127.0.0.1", port=80, ttl=600)
             leader = await asyncio.to_thread(cluster.leader)
             other = next(one for one in cluster.members if one is not leader)
             for member in (leader, other):

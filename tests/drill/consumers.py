@@ -125,7 +125,7 @@ async def consumers(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> d
         options = ("--advertise-client-urls", f"http://127.0.0.1:{nowhere.getsockname()[1]}")
         running = cuttable(scratch / "cluster", options=options)
         cluster, network = await stack.enter_async_context(running)
-        client = Client(*cluster.urls, retry=RETRY, connect_timeout=60)
+        client = Client(*cluster.urls, retry=RETRY, timeout=None, connect_timeout=60)
         await stack.enter_async_context(client)
         proxies = [
             [await stack.enter_async_context(Proxy(url)) for url in cluster.urls] for _ in notes

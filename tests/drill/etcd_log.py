@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from coordinator.config import Config
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.shared.core.ports import WINDOW, LogFull, LogUnreachable
 from tests.drill.etcd_faults import in_turns, troubled_etcd
 
@@ -47,7 +47,10 @@ async def etcd_log(scratch: Path, seconds: float = SECONDS, seed: int = 1) -> di
     async with AsyncExitStack() as stack:
         etcd = await stack.enter_async_context(troubled_etcd(scratch, seed))
         logs = [
-            EtcdLog(EtcdSettings(etcd.urls, "/drill/", takes_faulty=True), PATIENCE_S)
+            EtcdLog(
+                Config(etcd_endpoints=etcd.urls, etcd_prefix="/drill/", etcd_allow_faulty=True),
+                PATIENCE_S,
+            )
             for _ in range(REPLICAS)
         ]
         for log in logs:

@@ -98,7 +98,10 @@ async def main(notes: str, urls: list[str]) -> None:
     def note(line: str) -> None:
         os.write(file, f"{line}\n".encode())  # at once, so that it outlives this process
 
-    async with Client(*urls, retry=RETRY, connect_timeout=60) as client, asyncio.TaskGroup() as all:
+    async with (
+        Client(*urls, retry=RETRY, timeout=None, connect_timeout=60) as client,
+        asyncio.TaskGroup() as all,
+    ):
         for group in GROUPS:
             all.create_task(handle(client, group, note))
 

@@ -59,7 +59,7 @@ class Keepers:
     async def _keep(self, number: int) -> None:
         first = number % len(self.urls)
         urls = self.urls[first:] + self.urls[:first]
-        async with Client(*urls, retry=RETRY, connect_timeout=60) as client:
+        async with Client(*urls, retry=RETRY, timeout=None, connect_timeout=60) as client:
             while not self._is_over.is_set():
                 try:
                     async with client.locks.lock(f"kept-{number}", ttl=self.ttl):

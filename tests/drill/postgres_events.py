@@ -112,6 +112,8 @@ async def postgres_events(scratch: Path, seconds: float = OUTAGE_SECONDS) -> dic
                     "postgres",
                     "--postgres-url",
                     url_at_port(pair.primary, proxy.port),
+                    "--postgres-allow-async-standbys",
+                    "--skip-recovery-wait",
                 )
                 async with replicas(scratch, options) as processes:
                     deployment = Deployment(processes)

@@ -145,7 +145,7 @@ async def how_they_ended(processes: Sequence[CoordinatorProcess]) -> str:
 
 async def write(url: str, key: str) -> None:
     """Write a key, as soon as writes are taken again."""
-    async with Client(url, retry=RETRY, connect_timeout=60) as client:
+    async with Client(url, retry=RETRY, timeout=None, connect_timeout=60) as client:
         while True:
             try:
                 await client.kv.put(key, b"")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.drill.fleet import overload
 from tests.drill.fleet.harness import running_fleet
 from tests.drill.fleet.scenario import check
 
@@ -24,6 +25,23 @@ def test_each_missed_goal_is_a_violation(name, met, missed):
     """A result that meets the goals has no violation, and one that misses a goal has one."""
     assert check(name, QUIET | met) == []
     assert len(check(name, QUIET | met | missed)) == 1
+
+
+@pytest.mark.parametrize(
+    ("pause", "overloaded"),
+    [
+        ({"registered_s": None}, {}),
+        ({"sessions_lost": 299}, {}),
+        ({}, {"registered": [40, 40, 90]}),
+        ({}, {"registered_after_lifting_s": None}),
+    ],
+)
+def test_each_missed_goal_of_the_overload_drill_is_a_violation(pause, overloaded):
+    recovered = {"registered_s": 20.0, "sessions_lost": 300}
+    rising = {"registered": [40, 300, 300], "registered_after_lifting_s": 0.0}
+    assert overload.check({"clients": 300, "busy": [recovered], "overloaded": rising}) == []
+    missed = {"clients": 300, "busy": [recovered | pause], "overloaded": rising | overloaded}
+    assert len(overload.check(missed)) == 1
 
 
 @pytest.mark.slow

@@ -63,7 +63,7 @@ async def toolbox(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> dic
     rng = random.Random(seed)
     async with AsyncExitStack() as stack:
         cluster, network = await stack.enter_async_context(cuttable(scratch / "cluster"))
-        client = Client(*cluster.urls, retry=RETRY, connect_timeout=60)
+        client = Client(*cluster.urls, retry=RETRY, timeout=None, connect_timeout=60)
         await stack.enter_async_context(client)
         first = (await client.kv.put(PREFIX + "begin", b"")).revision
         arguments = [cluster.urls] * PROCESSES

@@ -103,7 +103,7 @@ async def pass_barriers(client: Client, member: GroupMember, owner: str) -> None
 
 async def main(urls: list[str]) -> None:
     """Do all of it, over one client."""
-    client = Client(*urls, retry=RETRY, connect_timeout=60)
+    client = Client(*urls, retry=RETRY, timeout=None, connect_timeout=60)
     every = client.schedules.every
 
     @every(EVERY_SECONDS, "once", overlap="wait", tries=1, keep=100, ttl=TTL)

@@ -211,7 +211,7 @@ async def worker_restarts(
     rng = random.Random(seed)
     async with AsyncExitStack() as stack:
         cluster = await stack.enter_async_context(running(scratch / "cluster"))
-        client = await stack.enter_async_context(Client(*cluster.urls, retry=RETRY))
+        client = await stack.enter_async_context(Client(*cluster.urls, retry=RETRY, timeout=None))
         first = (await client.kv.put(PREFIX + "begin", b"")).revision
         observer = Observer(client)
         stack.push_async_callback(observer.close)

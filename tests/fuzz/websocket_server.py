@@ -86,6 +86,6 @@ def target(folder: Path) -> Iterator[Parse]:
 
     with harness.new_loop() as loop, harness.member(loop, folder) as serving:
         dispatcher: Any = serving.dispatcher
-        dispatcher.table, dispatcher.plain = defaultdict(lambda: _answer), {}
+        dispatcher.table = defaultdict(lambda: _answer)
         with harness.checked(loop, parse) as run:
             yield run

@@ -28,7 +28,7 @@ from coordinator.domains.services.dialing import Dialer
 from coordinator.net import lookups
 from coordinator.net.grpc.classes import METHODS
 from coordinator.server.etcd.gateway import ROUTES
-from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS
+from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.codec import MSGPACK

@@ -101,5 +101,5 @@ async def test_a_subscription_keeps_the_positions_of_existing_topics_only(client
         for _ in range(1 + count):
             await anext(subscription)
         await until(lambda: subscription._messages._pruning._task is None)
-        assert len(subscription.positions) < count * 3 // 4
-        assert subscription.positions["passing.kept"] == kept.sequence
+        assert len(subscription._messages.point.positions) < count * 3 // 4
+        assert subscription._messages.point.positions["passing.kept"] == kept.sequence

@@ -38,11 +38,11 @@ class Registers:
         self._stack = AsyncExitStack()
 
     async def __aenter__(self) -> Registers:
-        policy = RetryPolicy(deadline=DEADLINE_SECONDS, base=0.02, cap=0.1)
+        policy = RetryPolicy(base=0.02, cap=0.1)
         for number in range(len(self._urls) * CLIENTS_PER_MEMBER):
             first = number % len(self._urls)
             urls = self._urls[first:] + self._urls[:first]
-            client = Client(*urls, retry=policy, connect_timeout=30)
+            client = Client(*urls, retry=policy, timeout=DEADLINE_SECONDS, connect_timeout=30)
             await self._stack.enter_async_context(client)
             self._tasks.append(asyncio.ensure_future(self._work(client, number)))
         return self

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from coordinator.cli.cluster.doctor import LAG_ENTRIES
+from coordinator_sdk.testing import free_port
 from tests.deploy.faulty import SLOW_REBUILD, WRONG_MEMORY
 from tests.member_states.scene import Scene
 from tests.support import disks
@@ -110,6 +111,8 @@ def other_cluster(scene: Scene) -> None:
     member.wipe()
     done = scene.coordctl("snapshot", "restore", backup, "--data-dir", str(member.data_dir))
     assert done.returncode == 0, done
+    # It would refuse to serve if the others could reach it.
+    member.options += ["--listen-peer-urls", f"http://127.0.0.1:{free_port()}"]
     member.start(START_SECONDS)
 
 
@@ -148,6 +151,6 @@ STATES = [
     State(diverged, "livez", "StatesDiffer", "corrupt"),
     State(lost_files, "livez", "NoLeader NotServing", "not serving", "lost.files"),
     State(lost_files_and_cut_off, "livez", "NoLeader NotServing", "not serving", "lost.files"),
-    # A member cannot know that it was restored by mistake, so its own probes pass.
+    # A member that no peer reaches cannot know that it was restored by mistake, so its probes pass.
     State(other_cluster, "livez readyz health", "MembersApart", "cluster", "doctor"),
 ]

@@ -20,9 +20,9 @@ from coordinator.agent.probes import probe
 from coordinator.agent.settings import Settings
 from coordinator.agent.waiting import Waiters
 from coordinator.api.login.credentials import oidc
+from coordinator.config import Config
 from coordinator.domains.services import api as services
 from coordinator.engines.etcd.client import TIMEOUT_FACTOR_MAX, EtcdClient
-from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.postgres.connection import PostgresConnection
 from coordinator.engines.postgres.server import PostgresServer
 from coordinator.engines.shared.core.ports import LogUnreachable
@@ -100,7 +100,7 @@ async def test_etcd(name: str, tmp_path: Path, repository: Path) -> None:
     """The lookup takes longer than the longest timeout of an attempt."""
     server = EtcdServer(etcd_program(repository, DEBIAN), tmp_path, "--unsafe-no-fsync")
     async with running_etcd(server):
-        settings = EtcdSettings((f"http://{name}:{server.port}",), "log/")
+        settings = Config(etcd_endpoints=(f"http://{name}:{server.port}",), etcd_prefix="log/")
         client = EtcdClient(settings, TIMEOUT_SECONDS / TIMEOUT_FACTOR_MAX)
         try:
             assert (await retried(lambda: client.call("KV/Range", {"key": b"a"}))).header.revision

@@ -82,6 +82,9 @@ class MemoryDirectory(DiskDirectory):
         )
         return self._kept.identity
 
+    def refuse_if_contested(self) -> None:
+        """Refuse nothing, because no other cluster calls this member."""
+
     async def open_log(self, notify: Any) -> tuple[Any, LogContents]:
         """See `Directory.open_log`."""
         log, contents = open_memory_log(self._kept.files)
@@ -254,7 +257,8 @@ class Target:
                 kept = [row for row in rows if row[0] >= keyspace.compact_revision]
                 past = keyspace.events_of_rows(kept, fetch.prev_kv)
                 if past.missing:
-                    past.fill(await self.persistence.old_values(past.missing))
+                    values = await self.persistence.old_values(past.missing)
+                    past.fill(values, self.machine.keyspace.compact_revision)
                 self.hub.feed(fetch, past.revisions, last)
 
 

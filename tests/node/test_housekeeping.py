@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from coordinator.node.housekeeping import HistoryRetention, Housekeeping
+from coordinator.config import Config
+from coordinator.node.housekeeping import Housekeeping
 from coordinator.state.keyspace.ages import RevisionAges
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import QuotaSet
@@ -14,8 +15,7 @@ from coordinator_sdk.protocol.kv import Compact, Put
 from tests.replica.durations import HOUR_MS, YEAR_MS
 from tests.support.formats import new_machine
 from tests.support.member import running
-
-QUOTA = 2 << 30
+from tests.support.retention import QUOTA, retention
 
 
 def machine_with(puts: int, clock_step_ms: int = 1000) -> Machine:
@@ -30,14 +30,14 @@ def machine_with(puts: int, clock_step_ms: int = 1000) -> Machine:
     return machine
 
 
-def due(machine: Machine, retention: HistoryRetention, quota: int = QUOTA) -> list[object]:
-    return [body for body, _ in Housekeeping(machine, retention, quota).due(1)]
+def due(machine: Machine, config: Config) -> list[object]:
+    return [body for body, _ in Housekeeping(machine, config).due(1)]
 
 
 def test_automatic_compaction_by_age() -> None:
     """Revisions older than the retention are compacted, younger ones are kept."""
     machine = machine_with(100)
-    [compact] = due(machine, HistoryRetention(age_ms=30_000, history_bytes=0))
+    [compact] = due(machine, retention(age_ms=30_000, history_bytes=0))
     assert isinstance(compact, Compact)
     assert machine.keyspace.revision - compact.revision == 30
 
@@ -45,15 +45,15 @@ def test_automatic_compaction_by_age() -> None:
 def test_automatic_compaction_by_number() -> None:
     """With a number of revisions to keep, that many are kept."""
     machine = machine_with(100)
-    [compact] = due(machine, HistoryRetention(age_ms=0, revisions=10, history_bytes=0))
+    [compact] = due(machine, retention(age_ms=0, revisions=10, history_bytes=0))
     assert compact == Compact(machine.keyspace.revision - 10)
 
 
 def test_automatic_compaction_by_size() -> None:
     """History beyond its size is compacted whatever its age, and not before."""
     machine = machine_with(100, clock_step_ms=1)
-    assert due(machine, HistoryRetention(history_bytes=10_000_000)) == []
-    [compact] = due(machine, HistoryRetention(history_bytes=50_000))
+    assert due(machine, retention(history_bytes=10_000_000)) == []
+    [compact] = due(machine, retention(history_bytes=50_000))
     assert isinstance(compact, Compact)
     assert 40 < compact.revision < 60
 
@@ -64,15 +64,15 @@ def test_a_full_keyspace_triggers_compaction() -> None:
     machine.quota_bytes = 1000
     assert any(
         isinstance(body, Compact)
-        for body in due(machine, HistoryRetention(age_ms=0, history_bytes=0), quota=1000)
+        for body in due(machine, retention(age_ms=0, history_bytes=0, quota=1000))
     )
 
 
 def test_the_leader_replicates_its_configured_quota() -> None:
     """A leader proposes its configured quota when that differs from the cluster's."""
     machine = machine_with(1)
-    assert due(machine, HistoryRetention(), quota=5_000_000) == [QuotaSet(5_000_000)]
-    assert due(machine, HistoryRetention(), quota=QUOTA) == []
+    assert due(machine, retention(quota=5_000_000)) == [QuotaSet(5_000_000)]
+    assert due(machine, retention(quota=QUOTA)) == []
 
 
 def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
@@ -83,7 +83,7 @@ def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
     txn.delete(0, b"key")
     txn.commit()
     machine.quota_bytes = 20_000
-    keeping = Housekeeping(machine, HistoryRetention(age_ms=0, history_bytes=0), 20_000)
+    keeping = Housekeeping(machine, retention(age_ms=0, history_bytes=0, quota=20_000))
     now_ms = 0
     while machine.is_at_quota:
         now_ms += Housekeeping.PAUSE_WHEN_FULL_MS
@@ -97,7 +97,7 @@ def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
 def test_a_quota_that_fills_shortens_the_running_pause() -> None:
     """Writes are not refused for the rest of the long pause."""
     machine = machine_with(50, clock_step_ms=1)
-    keeping = Housekeeping(machine, HistoryRetention(age_ms=0, history_bytes=0), 20_000)
+    keeping = Housekeeping(machine, retention(age_ms=0, history_bytes=0, quota=20_000))
     assert keeping.due(0) == [(QuotaSet(20_000), "configuration")]
     machine.quota_bytes = 20_000
     assert keeping.due(Housekeeping.PAUSE_WHEN_FULL_MS - 1) == []
@@ -114,7 +114,7 @@ def test_halving_ignores_skipped_revisions() -> None:
         txn = keyspace.begin(machine.clock_ms)
         txn.put(0, b"key", b"v" * 1000)
         txn.commit()
-    assert due(machine, HistoryRetention(history_bytes=50_000)) == [Compact(keyspace.revision - 50)]
+    assert due(machine, retention(history_bytes=50_000)) == [Compact(keyspace.revision - 50)]
 
 
 @pytest.mark.medium
@@ -137,7 +137,7 @@ def test_history_of_several_days_is_compacted_by_age():
         machine.keyspace.times.record(second * 1000, second)
     machine.keyspace.raise_revision(seconds)
     machine.clock_ms = seconds * 1000
-    target = Housekeeping(machine, HistoryRetention(48 * HOUR_MS), QUOTA).target()
+    target = Housekeeping(machine, retention(48 * HOUR_MS)).target()
     assert 24 * 3600 - 60 < target <= 24 * 3600
 
 
@@ -152,15 +152,15 @@ def write_at(machine: Machine, wall_ms: int) -> None:
 @pytest.mark.parametrize("wrong_ms", [YEAR_MS, -YEAR_MS, 0])
 def test_a_clock_that_stays_wrong_compacts_nothing_early(wrong_ms, restarts):
     """From the fifth to the twentieth of 60 hourly writes, the clock is wrong."""
-    machine, retention = machine_with(0), HistoryRetention(24 * HOUR_MS)
-    keyspace, keeping = machine.keyspace, Housekeeping(machine, retention, QUOTA)
+    machine, config = machine_with(0), retention(24 * HOUR_MS)
+    keyspace, keeping = machine.keyspace, Housekeeping(machine, config)
     for hour in range(60):
         wall_ms = 56 * YEAR_MS + hour * HOUR_MS + (wrong_ms if 5 <= hour < 20 else 0)
         write_at(machine, wall_ms)
         keeping.due(hour * HOUR_MS, wall_ms)
         if restarts:
             keyspace.ages = RevisionAges(keyspace.ages.saved(1000))
-            keeping = Housekeeping(machine, retention, QUOTA)
+            keeping = Housekeeping(machine, config)
             keeping.due(hour * HOUR_MS, wall_ms)
         assert keeping.target(wall_ms) <= max(0, keyspace.revision - 24)
     assert keeping.target(wall_ms) == keyspace.revision - 24
@@ -169,7 +169,7 @@ def test_a_clock_that_stays_wrong_compacts_nothing_early(wrong_ms, restarts):
 def test_history_ages_while_nobody_writes():
     """Between entries, history ages by the monotonic or the wall clock, whichever is slower."""
     machine = machine_with(10)
-    keeping = Housekeeping(machine, HistoryRetention(HOUR_MS), QUOTA)
+    keeping = Housekeeping(machine, retention(HOUR_MS))
     assert keeping.due(0, machine.clock_ms) == []
     assert keeping.due(HOUR_MS // 2, machine.clock_ms + YEAR_MS) == []
     assert keeping.due(2 * HOUR_MS, machine.clock_ms + HOUR_MS // 2) == []

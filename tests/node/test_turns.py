@@ -5,6 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from coordinator.node import loop
 from coordinator.node.loop import TurnLoop
 from coordinator.replica.effects import Proposal
@@ -25,7 +27,8 @@ class Turning:
 
     def __init__(self, replica: Replica) -> None:
         self.happened: list[str] = []
-        clock = SimpleNamespace(monotonic_ns=lambda: 10**9, wall_ms=lambda: 1)
+        self.now_ns = 10**9
+        clock = SimpleNamespace(monotonic_ns=lambda: self.now_ns, wall_ms=lambda: 1)
         cluster: Any = SimpleNamespace(gather=lambda: None, has_frames=False, send=self._send)
         log: Any = SimpleNamespace(write_now=self._write, submit=self._submit)
         self.turns = TurnLoop(
@@ -33,7 +36,6 @@ class Turning:
             log,
             clock,
             cluster=cluster,
-            commit=lambda append: None,  # type: ignore[arg-type,return-value]
             after_apply=lambda: self.happened.append("apply"),
             on_failure=self._fail,
             on_tick=lambda: None,
@@ -97,6 +99,24 @@ async def test_a_few_large_entries_are_not_written_inline():
         replica.propose(Proposal(Put(b"key", bytes(loop.INLINE_BYTES_MAX // 2)), None))
     member.turns._run()
     assert [each for each in member.happened if not each.startswith("MSG")] == ["submit 2"]
+
+
+@pytest.mark.parametrize(("away", "slices"), [(0, 1), (20, 20), (1000, loop.SLICES_MAX)])
+async def test_a_backlog_gets_as_much_time_as_all_other_work(away: int, slices: int, monkeypatch):
+    replica = Replicas(3).leader
+    member = Turning(replica)
+
+    def apply_for_a_slice(entries_max: int) -> bool:
+        member.now_ns += loop.SLICE_NS
+        member.happened.append("slice")
+        return True
+
+    monkeypatch.setattr(replica, "apply", apply_for_a_slice)
+    for expected in (1, slices):
+        member.happened.clear()
+        member.now_ns += away * loop.SLICE_NS
+        member.turns._apply()
+        assert member.happened.count("slice") == expected
 
 
 def _entries(follower: Replica, count: int) -> Message:

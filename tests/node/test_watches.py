@@ -47,15 +47,15 @@ async def test_watches_from_the_database_catch_up_without_gaps(tmp_path: Path, w
                 await asyncio.sleep(0)
         await node.execute(Put(b"k", b"end"))
     async with running(tmp_path) as node:
-        assert node.keyspace.log.first > REVISIONS, "the past has left the memory"
-        last = node.revision
+        assert node.keyspace.log.first >= node.revision, "the past has left the memory"
+        origin, last = node.keyspace.origin, node.revision
 
         async def write() -> None:
             while True:
                 await node.execute(Put(b"other", b"1"))
 
         async def read(number: int) -> None:
-            first = 2 + number * 37 % 2000
+            first = origin + 1 + number * 37 % 2000
             seen = await follow(node, first, last)
             assert seen == [revision for revision in range(first, last + 1) if revision in keys]
 

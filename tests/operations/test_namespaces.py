@@ -69,7 +69,10 @@ async def test_the_roles_are_enough_for_every_feature(cluster: Guarded, root: Cl
         await app.config.put("checkout", {"limit": 1})
         assert [version.user for version in await app.config.history("checkout")] == ["shop-app"]
         lease = await app.leases.grant(60)
-        async with app.locks.lock("stock") as lock, app.services.register("orders", port=1):
+        async with (
+            app.locks.lock("stock") as lock,
+            app.services.register("orders", address="127.0.0.1", port=1),
+        ):
             await app.kv.put("shop/stock", "1", guard=lock, lease=lease)
         await app.topics.publish("orders", b"x")
         async with app.topics.consume("orders", group="billing") as consumer:
@@ -173,7 +176,7 @@ async def test_live_programs_learn_of_a_removal(cluster: Guarded, root: Client) 
         await term.campaign()
         member = app.groups.join("a")
         await member._acquire()
-        registration = await app.services.register("orders", port=1)
+        registration = await app.services.register("orders", address="127.0.0.1", port=1)
         await app.kv.put("shop/k", "1")
         watch = await app.kv.watch("shop/k").__aenter__()
 

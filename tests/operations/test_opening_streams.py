@@ -134,7 +134,9 @@ async def test_nothing_is_kept_for_a_stream_that_is_refused(member: Running) -> 
     async with member.web_socket() as socket:
         (connection,) = member.serving.websockets
         id = socket.next_id
-        await socket.send(ServiceWatch(NS, "a", start_revision=10**9), Credit(id, 1), Progress(id))
+        await socket.send(
+            ServiceWatch(NS, "a", start_revision=1 << 52), Credit(id, 1), Progress(id)
+        )
         answers = await socket.answers([id, id + 2])
         assert {type(answer) for answer in answers.values()} == {Failure}
         assert (connection.in_flight, connection.opening_streams) == (0, {})

@@ -88,7 +88,7 @@ def test_the_next_leader_continues_scheduled_backups(tmp_path: Path) -> None:
 
 
 def test_a_recreated_cluster_keeps_and_reports_its_own_backup(tmp_path: Path) -> None:
-    """The earlier cluster's backup stays, delays nothing, and is not restored without a warning."""
+    """The earlier cluster's backup stays and delays nothing, and a restore asks which is meant."""
     folder, peer = tmp_path / "backups", f"http://127.0.0.1:{free_port()}"
     folder.mkdir()
     options = ["--name=a", f"--initial-cluster=a={peer}", f"--listen-peer-urls={peer}"]
@@ -102,13 +102,14 @@ def test_a_recreated_cluster_keeps_and_reports_its_own_backup(tmp_path: Path) ->
         own = block_until("a backup", lambda: getattr(client.cluster.status().backup, "file", ""))
     assert names(folder) == sorted([earlier, own])
     plan = Ctl(new.url).run("snapshot", "restore", str(folder), "--dry-run")
-    assert plan.returncode == 0
-    assert f"{own} is newer than {folder / earlier}" in plan.stderr
+    assert plan.returncode == 1
+    assert own in plan.stderr
+    assert earlier in plan.stderr
 
 
 @pytest.mark.parametrize("retention", ["1", "2s"])
 def test_an_emptied_cluster_displaces_no_backup_with_data(tmp_path: Path, retention: str) -> None:
-    """It deletes only its own backups, and the highest revision still identifies the data."""
+    """It deletes only its own backups, and a restore never prefers them for their revisions."""
     folder, peer = tmp_path / "backups", f"http://127.0.0.1:{free_port()}"
     folder.mkdir()
     options = ["--name=a", f"--initial-cluster=a={peer}", f"--listen-peer-urls={peer}"]
@@ -126,4 +127,5 @@ def test_an_emptied_cluster_displaces_no_backup_with_data(tmp_path: Path, retent
         block_until("its expiry", lambda: empty.isdisjoint(names(folder)))
     assert earlier < set(names(folder))
     plan = Ctl(new.url).run("snapshot", "restore", str(folder), "--dry-run", "-w", "json")
-    assert json.loads(plan.stdout)["file"] == str(latest)
+    assert plan.returncode == 1
+    assert str(latest) in plan.stderr

@@ -2,7 +2,6 @@
 
 import ast
 import asyncio
-import codecs
 import os
 import re
 import selectors
@@ -12,7 +11,6 @@ import tomllib
 from pathlib import Path
 from types import SimpleNamespace
 
-import psutil
 import pytest
 
 from coordinator_sdk import Client, ConnectFailed, _green, testing
@@ -20,7 +18,6 @@ from coordinator_sdk._blocking import native
 from coordinator_sdk._connection import websocket
 from coordinator_sdk.cluster import _backup_target
 from coordinator_sdk.testing import _embedded
-from coordinator_sdk.trust import readable_pem
 from tests.sdk.server import fake_server
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -44,10 +41,10 @@ POSIX_ONLY = re.compile(
 NOT_REACHED_ON_WINDOWS = {
     "_blocking/unconnected.py": {"os.register_at_fork"},
     "_connection/process.py": {"os.register_at_fork"},
-    "_workers/sigterm.py": {"signal.pthread_kill"},
+    "_workers/last_act.py": {"signal.pthread_sigmask"},
+    "_workers/sigterm.py": {"os.register_at_fork", "signal.pthread_kill", "signal.pthread_sigmask"},
     "cluster/_backup_target.py": {"os.O_NONBLOCK", "os.set_blocking"},
     "testing/__init__.py": {"signal.SIGSTOP", "signal.SIGCONT"},
-    "trust.py": {"os.memfd_create"},
     "web/_run_channel.py": {"asyncio.open_unix_connection"},
     "web/_stop_signal.py": {"loop.add_reader"},
 }
@@ -96,19 +93,6 @@ def test_a_backup_opens_no_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         with _backup_target.opened(tmp_path / "b.db", lambda: False) as file:
             file.write(b"backup")
     assert (tmp_path / "b.db").read_bytes() == b"backup"
-
-
-def test_the_copy_of_a_pem_is_closed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A normalized copy on disk is private, is closed while OpenSSL reads it, and is removed."""
-    monkeypatch.delattr(os, "memfd_create", raising=False)
-    pem = b"-----BEGIN PRIVATE KEY-----\n"
-    (tmp_path / "key.pem").write_bytes(codecs.BOM_UTF8 + pem)
-    with readable_pem(tmp_path / "key.pem") as path:
-        copy = Path(path).resolve()
-        assert str(copy) not in [file.path for file in psutil.Process().open_files()]
-        assert copy.read_bytes() == pem
-        assert copy.parent.stat().st_mode & 0o077 == 0
-    assert not copy.parent.exists()
 
 
 async def test_a_socket_is_not_treated_as_a_file(monkeypatch: pytest.MonkeyPatch) -> None:

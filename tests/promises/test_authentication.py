@@ -129,3 +129,21 @@ async def test_revoked_credentials_are_invalid(size: int, tmp_path: Path):
         await auth_server.request("PUT", "/v1/users/ana/roles/ana")
         assert await is_good(await auth_server.token("ana"))
         assert not any([await is_good(one) for one in proofs])
+
+
+@pytest.mark.own_authentication
+@pytest.mark.threat("use-of-revoked-access")
+@pytest.mark.parametrize("kind", ["session", "lease"])
+async def test_a_new_user_inherits_nothing_from_a_namesake(kind: str, tmp_path: Path):
+    """The name is free again once the deleted user's sessions and leases have ended."""
+    async with serving(1, tmp_path, password_cost=COST) as members:
+        (server,) = await guard(members)
+        await server.add_user("ana")
+        await server.request("PUT", "/v1/users/ana/roles/root")
+        token = await server.token("ana")
+        made = await server.request("POST", f"/v1/{kind}s", {"ttl_ms": 600_000}, token=token)
+        await server.request("DELETE", "/v1/users/ana")
+        user = {"user": "ana", "password": PASSWORD}
+        assert (await server.request("POST", "/v1/users", user)).status == 409
+        assert (await server.request("DELETE", f"/v1/{kind}s/{made.json[kind]}")).status == 200
+        assert (await server.request("POST", "/v1/users", user)).status == 201

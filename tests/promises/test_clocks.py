@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.latches import model as latches
-from coordinator.node.housekeeping import HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import Housekeeping
 from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.state.machine.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put
@@ -17,6 +17,7 @@ from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.tickets import EXPIRED, QUEUED
 from tests.promises.members import AnyMembers, simulated
 from tests.replica.durations import HOUR_MS, YEAR_MS, keep_writing
+from tests.support.retention import retention
 from tests.support.stepped import SteppedMember
 
 pytestmark = pytest.mark.medium
@@ -75,7 +76,7 @@ def test_a_clock_that_was_ahead_leaves_no_trace(seed: int):
     right again with the next write after it is, and no history has been compacted early."""
     rng, member = random.Random(seed), SteppedMember()
     housekeeping = Housekeeping(
-        member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
+        member.machine, retention(HOUR_MS, 0, 0, quota=member.machine.quota_bytes)
     )
     written: dict[int, int] = {}
     compacted: list[int] = []

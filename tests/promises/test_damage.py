@@ -104,7 +104,8 @@ def test_a_diverged_member_rejects_all_requests(leads: bool):
         while wrong.refusal is None:
             await asyncio.sleep(0.02)
             if wrong.refusal is None:  # Otherwise it may be a leader that is handing over.
-                await members.leader().execute(Put(b"other", b""))
+                # A write at the diverged leader may be answered only after it has healed.
+                members.leader().propose(Put(b"other", b""), done=lambda outcome: None)
             assert members.cluster.loop.now <= parted_at + 2 * BUSY_MS / 1000
         with pytest.raises(Unavailable):
             await wrong.execute(Put(b"a", b"b"))

@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
-from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator.state.machine.requests import Outcome
 from coordinator.storage.backup import verify_backup
 from coordinator_sdk import Client
@@ -19,7 +17,7 @@ from tests.domains.topics.bench import Bench
 from tests.node.running import value
 from tests.promises.members import serving, url_of
 from tests.simulation.lives import restores
-from tests.support.cluster import CLUSTER, NAMES, together
+from tests.support.cluster import NAMES, restore_three, together
 from tests.support.virtual import VirtualCluster, play
 from tests.support.waiting import until
 
@@ -124,15 +122,6 @@ def test_consumers_resume_after_a_restore(seed: int):
     assert bool(bench.gaps(subscription)) == (read > saved)
 
 
-async def restore_three(backup: Path, folder: Path) -> Path:
-    """Restore the data directories of three members into a new folder, and return that."""
-    await asyncio.to_thread(folder.mkdir)
-    for name in NAMES:
-        origin = restored_origin(name, CLUSTER, "", (f"http://{name}:2380",), random.getrandbits)
-        await restore_directory(str(backup), str(folder / name), DOMAINS, origin)
-    return folder
-
-
 @pytest.mark.slow
 @pytest.mark.guarantee("no-reuse-after-restore")
 @pytest.mark.production
@@ -142,7 +131,7 @@ async def test_restored_members_reuse_no_number(tmp_path: Path):
     backup, issued = tmp_path / "backup", list[tuple[int, int, int]]()
     for life in range(3):
         folder = await restore_three(backup, tmp_path / str(life)) if life else tmp_path
-        async with serving(3, folder) as members:
+        async with serving(3, folder, skip_recovery_wait=True) as members:
             for member in members:
                 async with Client(url_of(member)) as client, client.locks.lock("l") as lock:
                     message = await client.topics.publish("t", b"x")

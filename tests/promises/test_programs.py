@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from coordinator_sdk import Client, RetryPolicy, sync
+from coordinator_sdk import Client, sync
 from coordinator_sdk.testing import ClusterProcess
 from tests.sdk.interrupting import interrupt_everywhere
 from tests.support.processes import START_SECONDS
@@ -77,7 +77,7 @@ async def test_leaving_a_body_does_not_wait_for_the_cluster(
 ) -> None:
     """A `with` block ends while no member answers, and what it held is released once they do."""
     entered, paused = asyncio.Barrier(len(OPENINGS) + 1), asyncio.Event()
-    async with Client(processes.urls[0], retry=RetryPolicy(deadline=TTL)) as client:
+    async with Client(processes.urls[0], timeout=TTL) as client:
 
         async def hold(opening: Callable[[Any], Any]) -> None:
             async with opening(client):

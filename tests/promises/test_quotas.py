@@ -34,6 +34,7 @@ async def test_a_quota_stops_only_its_owner(size: int, tmp_path: Path):
         assert await shop.quotas.set(max_bytes=QUOTA)
         assert await shop.quotas.set(prefix="shop/", namespace="shop")
         await shop.config.put("flags", {"new": True})
+        await shop.topics.create("orders", max_age=3600)  # It does not yield to the quota.
         await shop.topics.publish("orders", b"first")
         outcomes = await asyncio.gather(
             *(shop.topics.publish("orders", b"x" * 500) for _ in range(60)),
@@ -42,7 +43,7 @@ async def test_a_quota_stops_only_its_owner(size: int, tmp_path: Path):
         )
         assert {type(each) for each in outcomes if isinstance(each, Exception)} == {NoSpace}
         usage = await shop.quotas.usage()
-        assert QUOTA <= usage.bytes < QUOTA + 1000
+        assert QUOTA <= usage.bytes < QUOTA + QUOTA // 16 + 2 * 1000  # Keys have room of their own.
         for member in members:
             await fresh(member.node)
             machine = member.node.machine

@@ -19,7 +19,7 @@ from tests.promises.members import AnyMembers, serving, url_of
 from tests.support.cluster import NAMES, together
 from tests.support.waiting import until
 
-QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
+QUICK = RetryPolicy(base=0.001, cap=0.01)
 CHANGES = 120
 
 

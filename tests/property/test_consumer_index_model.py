@@ -47,8 +47,8 @@ class Trial:
         self.owed: list[Message] = []
         self.gaps: list[Any] = []
         for number in range(OTHER_GROUPS):
-            self.machine.apply(ConsumerGroupSet(NS, f"other-{number}", PATTERN))
-        self.machine.apply(ConsumerGroupSet(NS, GROUP, PATTERN, headers=self.headers))
+            self.machine.apply(ConsumerGroupSet(NS, f"other-{number}", PATTERN, hold=False))
+        self.machine.apply(ConsumerGroupSet(NS, GROUP, PATTERN, headers=self.headers, hold=False))
 
     @property
     def is_deferring(self) -> bool:
@@ -110,7 +110,7 @@ class Trial:
         else:
             self.machine.apply(ConsumerGroupRemove(NS, GROUP))
             self.machine.apply(
-                ConsumerGroupSet(NS, GROUP, PATTERN, start=start, headers=self.headers)
+                ConsumerGroupSet(NS, GROUP, PATTERN, start=start, headers=self.headers, hold=False)
             )
         # A group has no position in a topic, and so can miss nothing, before the survey reaches it.
         while self.fire("tidy"):

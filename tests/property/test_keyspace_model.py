@@ -6,16 +6,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from coordinator.state.keyspace import (
-    SYSTEM,
-    USER,
-    Keyspace,
-    RowDigest,
-    check,
-    execute,
-    keyspace,
-    transaction,
-)
+from coordinator.state.keyspace import check, execute, keyspace, transaction
+from coordinator.state.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.records import DIGEST_MASK, SYSTEM, USER, rows_digest
 from coordinator_sdk.errors import Compacted, InvalidRequest, NotApplied
 from coordinator_sdk.protocol.kv import (
     Compare,
@@ -483,7 +476,7 @@ class KeyspaceWalk:
         stop = min(start + count, self.model.revision + 1)
         rows = [row for place, row in sorted(self.stored.rows.items()) if start <= place[0] < stop]
         past = self.keyspace.events_of_rows(rows, prev_kv)
-        past.fill(self.stored.values(past.missing))
+        past.fill(self.stored.values(past.missing), self.stored.keyspace.compact_revision)
         assert [revision for revision, _ in past.revisions] == list(range(start, stop))
         for revision, events in past.revisions:
             live = self.model.state(revision - 1)
@@ -524,10 +517,7 @@ class KeyspaceWalk:
 
 
 def digest_of(state: State) -> int:
-    digest = RowDigest()
-    for (space, _), record in state.items():
-        digest.add(space, [record])
-    return digest.value
+    return sum(rows_digest(space, [record]) for (space, _), record in state.items()) & DIGEST_MASK
 
 
 @pytest.fixture

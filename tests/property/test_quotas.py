@@ -2,6 +2,7 @@
 
 import random
 from collections import Counter
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 from coordinator.api.login.caller import Caller
 from coordinator.api.registry import Change
 from coordinator.state.machine.machine import Machine
+from coordinator.state.quotas.accounts import Account
 from coordinator.state.quotas.usage import UsageTable
 from coordinator.testing import EmbeddedMember
 from coordinator_sdk.errors import CoordinatorError, Internal, InvalidRequest, NoSpace
@@ -27,6 +29,8 @@ NAMESPACE = "default"
 CLUSTER_QUOTA = 16 << 20
 FOREIGN = ("auth", "users", "roles", "api_keys", "members", "cluster", "quotas", "namespaces")
 """The families of operations for which the team has no permission."""
+PUBLISHED = ("topics", "messages", "planned messages")
+MESSAGES = (*PUBLISHED, "dead letters")
 ROUND_STEPS = 60
 ANY_PORT = "http://127.0.0.1:0"
 
@@ -128,6 +132,17 @@ class Tenant:
         self.counts.update(machine.usage.namespaces[NAMESPACE].kinds.keys())
 
 
+def limit_for(entry: Any, limit: int, messages: int, adds_messages: bool) -> int:
+    """Return the usage that stops an entry, by the manual's rule for the room beside messages."""
+    if adds_messages and not isinstance(entry, MessageSettle):
+        return limit
+    return (limit if adds_messages else max(limit, messages)) + min(messages, limit // 16)
+
+
+def usage_of(account: Account, titles: Iterable[str], unit: str) -> int:
+    return sum(getattr(account.kinds.get(title), unit, 0) for title in titles)
+
+
 async def overdrafts(folder: Path, seed: int, rounds: int, monkeypatch: Any) -> list[str]:
     """Play a seed; return the entries that have added to a limit that was reached before them."""
     found: list[str] = []
@@ -137,11 +152,17 @@ async def overdrafts(folder: Path, seed: int, rounds: int, monkeypatch: Any) -> 
         account = machine.usage.namespaces.get(NAMESPACE)
         if account is None:
             return apply(machine, entry)
-        size, objects = account.bytes, account.objects
-        byte_limit, object_limit = account.byte_limit, account.object_limit
+        limits = {"bytes": account.byte_limit, "objects": account.object_limit}
+        totals = {unit: getattr(account, unit) for unit in limits}
+        messages = {unit: usage_of(account, MESSAGES, unit) for unit in limits}
+        published = usage_of(account, PUBLISHED, "bytes")
         applied = apply(machine, entry)
-        if account.bytes > size >= byte_limit or account.objects > objects >= object_limit:
-            found.append(repr(machine.codec.decode(entry.data).body)[:300])
+        adds_messages = usage_of(account, PUBLISHED, "bytes") > published
+        for unit, limit in limits.items():
+            if getattr(account, unit) > totals[unit] >= limit:
+                body = machine.codec.decode(entry.data).body
+                if totals[unit] >= limit_for(body, limit, messages[unit], adds_messages):
+                    found.append(repr(body)[:300])
         return applied
 
     monkeypatch.setattr(Machine, "apply", watched_apply)
@@ -177,5 +198,5 @@ async def test_a_team_exceeds_its_quota_by_at_most_one_request(
 @pytest.mark.slow
 async def test_a_missing_check_would_be_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """The requests do go beyond the quota if nothing refuses them."""
-    monkeypatch.setattr(UsageTable, "_check", lambda table, ledger: None)
+    monkeypatch.setattr(UsageTable, "_check", lambda *arguments: None)
     assert await overdrafts(tmp_path, 1, 4, monkeypatch)

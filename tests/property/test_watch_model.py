@@ -6,16 +6,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from coordinator.state.keyspace import (
-    SYSTEM,
-    USER,
-    Fetch,
-    WatcherState,
-    WatchHub,
-    catchup,
-    drain,
-    watch,
-)
+from coordinator.state.keyspace import catchup, watch
+from coordinator.state.keyspace.ranges import drain
+from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.keyspace.watcher import Fetch, WatcherState
 from coordinator_sdk.protocol.kv import (
     Event,
     Watch,
@@ -23,7 +18,7 @@ from coordinator_sdk.protocol.kv import (
     WatchEvents,
     WatchProgress,
 )
-from tests.state.keyspace.support import Stored
+from tests.state.keyspace.support import Stored, lags
 from tests.state.keyspace.walk import step, walk, walks
 from tests.support.marks import VARIANT
 
@@ -232,7 +227,7 @@ class HubWalk:
             if fetch.first <= place[0] <= fetch.last
         ]
         past = self.stored.keyspace.events_of_rows(rows, fetch.prev_kv)
-        past.fill(self.stored.values(past.missing))
+        past.fill(self.stored.values(past.missing), self.stored.keyspace.compact_revision)
         self.hub.feed(fetch, past.revisions)
 
     @step(1, back=st.integers(0, 4))
@@ -346,14 +341,14 @@ class HubWalk:
         states = Counter(watcher.state for watcher in self.hub._all())
         assert sum(states.values()) == len(self.watches)
         assert states[WatcherState.GONE] == 0
-        lags = {lag.stream: lag for lag in self.hub.lags()}
+        lagging = {watcher.stream: (watcher, lag) for watcher, lag in lags(self.hub)}
         for (_, stream), expected in self.watches.items():
-            if stream not in lags:
+            if stream not in lagging:
                 self.covers(expected, self.hub.revision, [])
             else:
-                lag = lags[stream]
-                if lag.next_revision <= self.hub.revision:
-                    self.covers(expected, lag.next_revision - 1, [])
+                watcher, lag = lagging[stream]
+                if watcher.next_revision <= self.hub.revision:
+                    self.covers(expected, watcher.next_revision - 1, [])
                 if lag.state is WatcherState.BLOCKED:
                     assert expected.credit is not None
                     assert expected.credit <= 0

@@ -126,13 +126,15 @@ async def _accepts_write(url):
 
 
 @asynccontextmanager
-async def deployed(path, *, replicas=1, is_synchronous=False):
-    """Run a `Deployment` whose replicas keep their files in a folder."""
+async def deployed(path, *, replicas=1, is_synchronous=False, waits=False):
+    """Run a `Deployment`, whose replicas skip the wait after a failover unless ``waits``."""
     async with AsyncExitStack() as stack:
         pair = Pair(stack.enter_context(open_folder()), is_synchronous=is_synchronous)
         stack.callback(pair.stop)
         await pair.start()
         options = ["--engine=postgres", f"--postgres-url={pair.url}", "--postgres-allow-fsync-off"]
+        options += [] if is_synchronous else ["--postgres-allow-async-standbys"]
+        options += [] if waits else ["--skip-recovery-wait"]
         processes, proxies = [], []
         for number in range(replicas):
             process = CoordinatorProcess(path / f"replica-{number}", options=options)

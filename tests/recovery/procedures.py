@@ -87,10 +87,15 @@ class Operator:
         return (*own, "--initial-cluster", peers)
 
     async def stop_all(self):
-        """Stop the cluster, and wait until holders and leaders have stopped working."""
+        """Stop the cluster, and wait until holders and leaders have stopped working.
+
+        So the cluster that follows need not wait for them.
+        """
         self.cluster.kill()
         journal = self.application.journal
         await until(lambda: not journal.at_work, interval=0.1, deadline=START_SECONDS)
+        for member in self.cluster.members:
+            member.options.append("--skip-recovery-wait")
 
     async def restore(self, backup, revision=0):
         """Restore every member, by default to the backup's last revision."""
@@ -171,7 +176,7 @@ async def _refuses(member) -> bool:
         return any(text in output for text in texts)
 
     def has_refused():
-        waits_to_be_replaced = "auto" in member.options and has_logged(*ADVICE)
+        waits_to_be_replaced = has_logged("waiting to create or join") and has_logged(*ADVICE)
         return waits_to_be_replaced or not member.is_running
 
     async with httpx.AsyncClient(verify=False) as http:

@@ -3,7 +3,6 @@
 import asyncio
 import shutil
 
-from coordinator.storage.errors import REMEDY
 from coordinator_sdk import Client
 from tests.recovery.journal import LOCK
 from tests.recovery.slips import segments, wipe
@@ -151,8 +150,6 @@ async def put_back_old_log(operator):
     await start(member)
     await _crash_and_damage(operator, [member], lambda _: segment.write_bytes(old), [member])
     await operator.start_and_follow_advice([member])
-    assert REMEDY in member.log.read_text()
-    await operator.application.restart()
 
 
 async def wipe_all(operator):
@@ -182,25 +179,15 @@ async def _notice_and_replace(operator, member):
 
 
 async def restore_one_alone(operator):
-    """Restore one member, which then serves as a second cluster."""
+    """Restore one member, which then refuses to serve as a second cluster."""
     member = await _restore_one(operator)
-    await start(member)
-    await _notice_and_replace(operator, member)
+    await operator.start_and_follow_advice([member])
 
 
 async def restore_one_with_cluster_flags(operator):
     """Restore one member, which then waits in vain for the others."""
     member = await _restore_one(operator, has_cluster_flags=True)
     member.spawn()
-    await _notice_and_replace(operator, member)
-
-
-async def restore_one_and_use_it(operator):
-    """Restore one member, and start a program that happens to connect to it."""
-    member = await _restore_one(operator)
-    await start(member)
-    async with operator.application.another_holder(member.url):
-        await operator.application.work(2)
     await _notice_and_replace(operator, member)
 
 

@@ -2,13 +2,21 @@
 
 import os
 
+from coordinator.engines.raft.boot import FIRST_INDEX
 from coordinator.storage import record
+from coordinator.storage.files import DiskFiles
+from coordinator.storage.recovery import recover
 from tests.recovery.procedures import set_flag
 
 
 def segments(member):
     """Return the log's segments, oldest first."""
     return sorted(member.data_dir.glob("log/*.log"))
+
+
+def has_whole_log(member):
+    """Whether the log has its beginning; an initial member that joined late got a snapshot."""
+    return recover(DiskFiles(), str(member.data_dir / "log")).contents.boundary_index == FIRST_INDEX
 
 
 def nothing(member):

@@ -9,18 +9,24 @@ import copy
 import random
 from contextlib import asynccontextmanager
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.node import persistence
-from coordinator.node.membership.bootstrap import describe
 from coordinator.storage.errors import StorageDamaged
 from coordinator.storage.sync_queue import LogState
+from coordinator.wire.peer_description import (
+    FORMAT,
+    DescribedMember,
+    PeerDescription,
+    encode_description,
+)
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.cores import core_of
+from tests.node.membership.booting import nobody_has_data
 from tests.simulation.cluster import Environment
 from tests.simulation.disk import SEGMENT_BYTES, Disk
 from tests.support.virtual import play
@@ -70,13 +76,22 @@ async def losing_power_at_every_step(members, host):
 
 async def open_member(members, host, disk):
     async def inquire(url):
+        """Answer as the others did before this member had an identity."""
+        if host.config.initial_cluster_state == "new":
+            return await nobody_has_data(url)
         leader = members.leader()
-        identity = members.cluster.leader.disk.identity
-        return describe(identity, leader.machine, core_of(leader.replica))
+        listed = [
+            DescribedMember(each.member, each.name, each.peer_urls, each.is_learner, False)
+            for each in leader.members()
+        ]
+        return encode_description(
+            PeerDescription(FORMAT, leader.cluster_id, leader.member_id, listed)
+        )
 
     twin = copy.copy(host)
     twin.disk = disk
-    booted = await boot(host.config, DOMAINS, Environment(twin, 0), lambda *_: None, inquire)
+    twin.open_network = lambda: AsyncMock(inquire=inquire, redial_s=0.0)
+    booted = await boot(host.config, DOMAINS, Environment(twin, 0), lambda *_: None)
     booted.log.close()
 
 
@@ -102,7 +117,7 @@ async def until_stored(members, host):
 
 @pytest.mark.parametrize("latency", [0.004, 1.5], ids=["quick log", "slow log"])
 @pytest.mark.parametrize(("size", "leads"), [(1, True), (3, True), (3, False)])
-def test_during_segment_changes(size, leads, latency, caplog):
+def test_during_segment_changes(size, leads, latency):
     """The others commit ahead of a slow log, and the state database must not follow them."""
 
     async def scene(members):
@@ -116,7 +131,6 @@ def test_during_segment_changes(size, leads, latency, caplog):
         assert newest_segment(host) > first
 
     play(scene, size)
-    assert "salvage" not in caplog.text, "a single server reports damage instead of refusing"
 
 
 def test_during_the_installation_of_a_snapshot(monkeypatch):
@@ -155,7 +169,7 @@ def test_during_a_join(is_learner):
 
 
 def test_during_the_first_start_of_a_cluster():
-    """An initial member writes its state database before its log."""
+    """The member that creates it writes its state database before its log."""
 
     async def scene(members):
         for host in members.hosts:

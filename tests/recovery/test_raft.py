@@ -23,9 +23,6 @@ class Limit(NamedTuple):
 
 UNNOTICED_LOSS = {"exclusion", "tokens", "subscribers", "writes"}
 EMPTIED = Limit("reference/locks.md#when-tokens-start-again", UNNOTICED_LOSS)
-LOST_LOG_END = Limit("howto/backups.md#recover-from-a-lost-log", UNNOTICED_LOSS)
-TWO_CLUSTERS = Limit("howto/backups.md#one-damaged-member", {"exclusion", "tokens", "writes"})
-OLD_HOLDERS = Limit("howto/backups.md#running-applications", {"exclusion"})
 
 
 class Row(NamedTuple):
@@ -66,7 +63,7 @@ TABLE = [
     Row(1, scenes.on_all, slips.delete_segment, "salvage"),
     Row(1, scenes.on_all, slips.delete_state, "restore"),
     Row(1, scenes.wipe_all, limit=EMPTIED),
-    Row(1, scenes.put_back_old_log, limit=LOST_LOG_END),
+    Row(1, scenes.put_back_old_log, remedy="salvage"),
     # One of three members. A log that still has its beginning can rebuild the state database.
     Row(3, scenes.on_leader, slips.nothing),
     Row(3, scenes.on_leader, slips.truncate_in_header, "replace"),
@@ -89,10 +86,9 @@ TABLE = [
     Row(3, scenes.on_all, slips.delete_state),
     Row(3, scenes.wipe_all, limit=EMPTIED),
     # Slips in the procedures.
-    Row(3, scenes.restore_one_alone, remedy="replace"),
+    Row(3, scenes.restore_one_alone, remedy="replace", in_ci=True),
     Row(3, scenes.restore_one_with_cluster_flags, remedy="replace"),
-    Row(3, scenes.restore_one_and_use_it, remedy="replace", limit=TWO_CLUSTERS),
-    Row(3, scenes.recover_while_holders_work, limit=OLD_HOLDERS, ttl=30),
+    Row(3, scenes.recover_while_holders_work, ttl=30),
 ]
 
 
@@ -107,7 +103,14 @@ def case(row):
 @pytest.mark.parametrize("row", [case(row) for row in TABLE])
 async def test_the_application_keeps_its_guarantees(row, tmp_path):
     """The checker is satisfied within the documented limits, and each refusal's remedy works."""
-    scene = partial(row.scene, slip=row.slip) if row.slip else row.scene
+    remedies = [row.remedy] if row.remedy else []
+
+    def slip(member):
+        if row.slip is slips.delete_state and not row.remedy and not slips.has_whole_log(member):
+            remedies.append("replace")
+        row.slip(member)
+
+    scene = partial(row.scene, slip=slip) if row.slip else row.scene
     excused = row.limit.rules if row.limit else set()
     async with running(tmp_path, row.size) as cluster:
         async with Application(cluster.urls, row.ttl) as application:
@@ -115,7 +118,7 @@ async def test_the_application_keeps_its_guarantees(row, tmp_path):
             await scene(operator)
             found = await violations(application, operator.may_lose, excused=excused)
             assert {rule: found[rule] for rule in found.keys() - excused} == {}
-            assert operator.remedies == ([row.remedy] if row.remedy else [])
+            assert operator.remedies == remedies
             assert all(member.is_running for member in cluster.members)
 
 

@@ -9,6 +9,8 @@ from tests.releases.answers import ask
 
 WORDS = {"description", "summary", "title", "tags", "example", "examples", "operationId"}
 """What is for people, in a description of routes."""
+PARAMETER = re.compile(r"{(\w+)}")
+TEXT_PATHS = ("/livez", "/readyz", "/metrics")
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? ", re.MULTILINE)
 LABEL = re.compile(r'(\w+)="')
 
@@ -26,7 +28,7 @@ def routes(url: str) -> dict[str, Any]:
         schema = str(part.get("$ref", "")).rpartition("/")[2]
         if schema:
             return schema if schema in within else plain(schemas[schema], (*within, schema))
-        return {key: plain(value, within) for key, value in part.items() if key not in WORDS}
+        return {key: plain(value, within) for key, value in _constraints(part).items()}
 
     paths = {path: plain(route) for path, route in description["paths"].items()}
     for route in paths.values():
@@ -64,13 +66,39 @@ def demands(url: str) -> dict[str, set[str]]:
 def _described(url: str) -> Any:
     status, description = ask(url, "GET", "/openapi.json")
     assert status == 200
-    return description
+    paths: dict[str, Any] = {}
+    for path, route in description["paths"].items():
+        # A request does not contain the names of its path parameters, so only their places count.
+        names = PARAMETER.findall(path)
+        paths.setdefault(PARAMETER.sub("{}", path), {}).update(route)
+        for operation in route.values():
+            for parameter in operation.get("parameters", ()):
+                if parameter["in"] == "path":
+                    parameter["name"] = f"path {names.index(parameter['name'])}"
+            if path.startswith(TEXT_PATHS):  # 0.14.0 declared their text as JSON.
+                del operation["responses"]
+    return description | {"paths": paths}
+
+
+def _constraints(part: Any) -> Any:
+    """Omit words, the two ways to say "64 bits", and the invalid default of 0.14.0's IDs."""
+    ignored = set(WORDS)
+    if part.get("type") == "integer":
+        bounds = [key for key in ("minimum", "maximum") if abs(part.get(key, 0)) >= 2**63 - 1]
+        ignored |= {"format", *bounds}
+    elif part.get("type") == "string" and part.get("default") == 0:
+        ignored.add("default")
+    return {
+        key: _constraints(value) if key == "items" and isinstance(value, dict) else value
+        for key, value in part.items()
+        if key not in ignored
+    }
 
 
 def _name(part: Any) -> str:
     if not isinstance(part, dict):
         return str(part)
-    return str(part.get("name", {key: value for key, value in part.items() if key not in WORDS}))
+    return str(part.get("name", _constraints(part)))
 
 
 def metrics(url: str) -> dict[str, Any]:

@@ -11,14 +11,14 @@ from tests.releases.answers import ask
 from tests.server.etcd.client import Refused, connected
 
 RECORDS: Final = {"key": b"/skydns/example/svc/a", "range_end": b"/skydns/example/svc0"}
-"""The DNS records of services, after the names below `_tag` and `_tcp` that format 5 lacks."""
+"""The DNS records of services, after the names below `_tag` and `_tcp`."""
 SPAN: Final = {"key": b"grpc/", "range_end": b"grpc0"}
 CALLS: Final[tuple[tuple[str, dict[str, Any]], ...]] = (
     ("KV/Put", {"key": b"grpc/a", "value": b"1"}),
     ("KV/Put", {"key": b"grpc/a", "value": b"2", "prev_kv": True}),
     ("KV/Put", {"key": b"grpc/b", "lease": 255}),
     ("KV/Range", SPAN),
-    ("KV/Range", SPAN | {"revision": 1 << 40}),
+    ("KV/Range", SPAN | {"revision": 1 << 52}),
     ("KV/DeleteRange", SPAN | {"prev_kv": True}),
     ("Lease/LeaseGrant", {"TTL": 60, "ID": 77}),
     ("Lease/LeaseTimeToLive", {"ID": 77, "keys": True}),
@@ -34,21 +34,16 @@ CALLS: Final[tuple[tuple[str, dict[str, Any]], ...]] = (
     ("Auth/Authenticate", {"name": "a", "password": "b"}),
     ("Auth/UserGet", {"name": "a"}),
     ("Auth/RoleList", {}),
+    ("KV/Put", {"key": b"grpc/c", "value": b"1"}),
+    ("KV/RangeStream", SPAN),
+    ("KV/RangeStream", SPAN | {"sort_order": 2}),
+    ("KV/RangeStream", RECORDS),
+    ("KV/Range", RECORDS | {"keys_only": True}),
+    ("KV/DeleteRange", RECORDS),
+    ("Maintenance/Downgrade", {"action": 0, "version": "3.5.0"}),
+    ("Maintenance/Downgrade", {"action": 1, "version": "3.5.0"}),
+    ("Maintenance/Downgrade", {"action": 2}),
 )
-SINCE: Final[dict[int, tuple[tuple[str, dict[str, Any]], ...]]] = {
-    5: (
-        ("KV/Put", {"key": b"grpc/c", "value": b"1"}),
-        ("KV/RangeStream", SPAN),
-        ("KV/RangeStream", SPAN | {"sort_order": 2}),
-        ("KV/RangeStream", RECORDS),
-        ("KV/Range", RECORDS | {"keys_only": True}),
-        ("KV/DeleteRange", RECORDS),
-        ("Maintenance/Downgrade", {"action": 0, "version": "3.5.0"}),
-        ("Maintenance/Downgrade", {"action": 1, "version": "3.5.0"}),
-        ("Maintenance/Downgrade", {"action": 2}),
-    )
-}
-"""What came with later formats."""
 
 
 def register(url: str) -> None:
@@ -59,12 +54,11 @@ def register(url: str) -> None:
     assert status < 300, answer
 
 
-async def call_all(port: int, format: int) -> list[Any]:
+async def call_all(port: int) -> list[Any]:
     """Make one call after the other; gives the messages that came for each, or its refusal."""
-    later = [call for since, added in SINCE.items() if since <= format for call in added]
     transcript: list[Any] = []
     async with connected(port) as grpc:
-        for name, fields in (*CALLS, *later):
+        for name, fields in CALLS:
             stream = grpc.stream(f"/etcdserverpb.{name}")
             stream.send(**fields, last=True)
             answers: list[Any] = [name]

@@ -30,27 +30,22 @@ CONVERSATION: Final[tuple[tuple[int, list[Any]], ...]] = (
     (2, ["topics.publish", "default", "ws.a", "MQ==", {"a": "b"}]),
     (1, ["services.register", "default", "ws", SESSION, "i1", "10.0.0.5", 80]),
     (1, ["services.list", "default"]),
+    (2, ["topics.publish", "default", "ws.a", "Mg==", {}, None, "id", 1]),
+    (1, ["topics.publish", "default", "ws.a", "Mg==", {}, None, "id"]),
+    (2, ["topics.publish_many", "default", [["ws.a", "Mw=="], ["ws.b", "Mw=="]]]),
+    (1, ["topics.last", "default", "ws.*"]),
+    (1, ["consumers.set", "default", "ws", "ws.a", "earliest", 60000, 2, None, 0, None, True]),
+    (1, ["consumers.take", "default", "ws", SESSION, 2, ["ws.a"], 1]),
+    (1, ["consumers.get", "default", "ws"]),
+    (1, ["topics.listen", "default", "ws.*"]),
+    (2, ["topics.signal", "default", "ws.a", "aGVyZQ=="]),
+    (1, ["topics.request", "default", "ws.a", "Pw=="]),
+    (1, ["cluster.search", "WS"]),
+    (1, ["cluster.grants", "locks", "ws"]),
+    (1, ["consumers.remove", "default", "ws"]),
+    (2, ["sessions.close", SESSION]),
 )
 """Requests, each with the number of items that come for it: its answer, and those of streams."""
-
-SINCE: Final[dict[int, tuple[tuple[int, list[Any]], ...]]] = {
-    5: (
-        (2, ["topics.publish", "default", "ws.a", "Mg==", {}, None, "id", 1]),
-        (1, ["topics.publish", "default", "ws.a", "Mg==", {}, None, "id"]),
-        (2, ["topics.publish_many", "default", [["ws.a", "Mw=="], ["ws.b", "Mw=="]]]),
-        (1, ["topics.last", "default", "ws.*"]),
-        (1, ["consumers.set", "default", "ws", "ws.a", "earliest", 60000, 2, None, 0, None, True]),
-        (1, ["consumers.take", "default", "ws", SESSION, 2, ["ws.a"], 1]),
-        (1, ["consumers.get", "default", "ws"]),
-        (1, ["topics.listen", "default", "ws.*"]),
-        (2, ["topics.signal", "default", "ws.a", "aGVyZQ=="]),
-        (1, ["topics.request", "default", "ws.a", "Pw=="]),
-        (1, ["cluster.search", "WS"]),
-        (1, ["cluster.grants", "locks", "ws"]),
-        (1, ["consumers.remove", "default", "ws"]),
-    )
-}
-"""What came with later formats."""
 
 
 def known_part(known: Any, answer: Any) -> Any:
@@ -60,16 +55,13 @@ def known_part(known: Any, answer: Any) -> Any:
     return answer
 
 
-def converse(url: str, format: int) -> list[list[Any]]:
+def converse(url: str) -> list[list[Any]]:
     """Ask one thing after the other; gives the items that came for each."""
-    later = [one for since, added in SINCE.items() if since <= format for one in added]
-    # Who had the lock hears of the end on the stream of its request; format 2 brought that.
-    end = (2 if format >= 2 else 1, ["sessions.close", SESSION])
     address = f"ws{url.removeprefix('http')}/v1/ws"
     transcript: list[list[Any]] = []
     session = ""
     with connect(address, subprotocols=["coordinator.v1.json"], proxy=None) as socket:  # type: ignore[list-item]
-        for id, (count, words) in enumerate((*CONVERSATION, *later, end), 1):
+        for id, (count, words) in enumerate(CONVERSATION, 1):
             request = [session if word == SESSION else word for word in words]
             socket.send(json.dumps([id, [[id, request]]]))
             items: list[Any] = []

@@ -1,4 +1,4 @@
-"""What programs ask about the past and the state of a cluster since format 5."""
+"""What programs ask about the past and the state of a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What programs do with messages since format 5: publish safely, select, share, signal, ask."""
+"""What programs do with messages: publish safely, select, share, signal, ask."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ async def sharing(client: Client) -> None:
     topics, consumers = client.topics, client.consumers
     for number in range(4):
         await topics.publish("work.a", str(number), headers={"customer": str(number % 2)})
-    made = await consumers.set("bills", "work.>", tries=3)
+    made = await consumers.set("bills", "work.>", tries=3, hold=False)
     emit("made", made.changed, made.differences, made.tries, made.ack_within_ms)
     changed = await consumers.set("bills", tries=1, ack_within=60, ordered_by="customer", hold=True)
     emit("changed", changed.changed, changed.differences)

@@ -17,7 +17,7 @@ function recordNames(objects) {
   }
 }
 
-const registration = await services.register(name, { instance: "one", port: 80, tags: ["blue"] });
+const registration = await services.register(name, { instance: "one", address: "127.0.0.1", port: 80, tags: ["blue"] });
 await registration.setStatus("warning");
 const instances = await next(await services.watch(name));
 results.instances = instances.instances.map(({ port, tags, status }) => [port, tags, status]);

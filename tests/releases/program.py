@@ -1,8 +1,7 @@
-"""A program as people wrote it against a release: every domain, by its SDK of that time.
+"""A program as people wrote it against the last release: every domain, by its SDK.
 
-Run with the packages of that release, the URL of a server, and the release's format. It prints
-what it was told, without what differs from run to run, so that the answers of two servers can be
-compared.
+Run it with the packages of a release and the URL of a server. It prints its results, without what
+differs from run to run, so that the answers of two servers can be compared.
 """
 
 from __future__ import annotations
@@ -14,7 +13,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from coordinator_sdk import Client, errors, ops
+from coordinator_sdk.probes import Tcp
 from coordinator_sdk.sync import Client as SyncClient
+from tests.releases.historical_reads import use_history
+from tests.releases.messages import use_messages
 from tests.releases.reporting import emit, failure, required
 
 
@@ -192,7 +194,7 @@ async def mistakes(client: Client) -> None:
 
 
 async def shared_work(client: Client) -> None:
-    """Semaphores, jobs that run once, and schedules; they came with format 2."""
+    """Semaphores, jobs that run once, and schedules."""
     gpu = client.locks.semaphore("gpu", limit=4, permits=2, timeout=5)
     async with gpu as permit:
         await client.kv.put("guarded", b"1", guard=permit)
@@ -233,7 +235,7 @@ async def shared_work(client: Client) -> None:
 
 
 async def turns(client: Client) -> None:
-    """Shared locks, several at once, again, in a circle, and handed over; format 3 brought them."""
+    """Shared locks, several at once, again, in a circle, and handed over."""
     locks = client.locks
     readers = [await locks.lock("read", shared=True).acquire(timeout=5) for _ in range(2)]
     emit("shared", [reader.held for reader in readers], len(await locks.list("read")))
@@ -276,7 +278,7 @@ async def turns(client: Client) -> None:
 
 
 async def meeting(client: Client) -> None:
-    """Groups, shares of work, latches and rate limits; they came with format 3."""
+    """Groups, shares of work, latches and rate limits."""
 
     async def member() -> tuple[int, int]:
         async with client.groups.join("training", size=2, timeout=30) as member:
@@ -315,7 +317,7 @@ class Checkout:
 
 
 async def configuration(client: Client) -> None:
-    """Documents that are followed, tried out, and taken back; format 4 brought what follows."""
+    """Documents that are followed, tried out, and taken back."""
     config = client.config
     async with config.follow("checkout", Checkout, instance="web-1") as live:
         emit("defaults", live.value.max_items, live.source, live.on_trial)
@@ -339,8 +341,6 @@ async def configuration(client: Client) -> None:
 
 async def checks(client: Client) -> None:
     """Instances that a function of the program takes out of discovery, or the cluster itself."""
-    from coordinator_sdk.probes import Tcp  # Earlier releases have none.
-
     is_well = True
     checked = client.services.register(
         "checked", address="10.0.0.7", port=80, check=lambda: is_well, every=0.1, failures=1
@@ -419,7 +419,7 @@ async def try_take(budget: Any) -> None:
 
 
 def without_connecting(url: str) -> None:
-    """A client for threads that is used as it was made; format 4 brought that."""
+    """A client for threads that is used as it was made."""
     client = SyncClient(url)
     client.kv.put("lazy", b"1")
     emit("lazy", required(client.kv.get("lazy")).value)
@@ -443,37 +443,21 @@ def synchronous(url: str) -> None:
         lock.release()
 
 
-async def main(url: str, format: int) -> None:
+async def main(url: str) -> None:
     """Use everything once."""
     async with Client(url) as client:
-        for use in (keys, options, held, queues, services, instances, topics, mistakes):
+        for use in (
+            *(keys, options, held, queues, services, instances, topics, mistakes, shared_work),
+            *(turns, meeting, configuration, checks, shortcuts, use_messages, use_history),
+            *(time_limits, retention_rules),
+        ):
             await use(client)
-        if format >= 2:
-            await shared_work(client)
-        if format >= 3:
-            await turns(client)
-            await meeting(client)
-        if format >= 4:
-            await configuration(client)
-            await checks(client)
-            await shortcuts(client)
-        if format >= 5:
-            # Earlier releases lack its imports.
-            from tests.releases.historical_reads import use_history
-            from tests.releases.messages import use_messages
-
-            await use_messages(client)
-            await use_history(client)
-        if format >= 8:
-            await time_limits(client)
-            await retention_rules(client)
         members = await client.cluster.members()
         status = await client.cluster.status()
         emit("cluster", len(members), status.role, status.alarms)
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1], int(sys.argv[2])))
+    asyncio.run(main(sys.argv[1]))
     synchronous(sys.argv[1])
-    if int(sys.argv[2]) >= 4:
-        without_connecting(sys.argv[1])
+    without_connecting(sys.argv[1])

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 import time
+from contextlib import closing
 from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
@@ -83,6 +87,14 @@ def contents(url: str, release: Release) -> dict[str, Any]:
     found = {path: ask(url, "GET", path) for path in (*SAME, *ALIKE, *later)}
     assert [path for path in (*SAME, *(found.keys() & SAME_SINCE_8)) if found[path][0] != 200] == []
     return found
+
+
+def stored_meta(data: Path, name: str, default: Any) -> Any:
+    """Return a value that a running member has saved in its state database."""
+    (path,) = data.rglob("state.db")
+    with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as database:
+        row = database.execute("SELECT value FROM meta WHERE name = ?", (name,)).fetchone()
+    return default if row is None else msgspec.msgpack.decode(row[0])
 
 
 def without_new_fields(answer: Any, earlier: Any) -> Any:

@@ -1,4 +1,5 @@
-"""Prints what programs and scripts name: calls and fields of the SDK, flags, settings.
+"""Prints the public surface: the SDK's exports, flags and settings, which the manual shows, and the
+fields of the protocol, which released clients send.
 
 Run with the packages of a release. For each name there is what it accepts, and what it demands.
 """
@@ -30,7 +31,7 @@ def sdk() -> Surface:
     found: Surface = {}
     for spec in pkgutil.walk_packages(coordinator_sdk.__path__, "coordinator_sdk."):
         path = spec.name
-        if "._" in path or ".contrib" in path:
+        if "._" in path:
             continue
         module = importlib.import_module(path)
         if ".protocol" in path:
@@ -52,7 +53,8 @@ def _described(name: str, member: Any) -> Iterator[tuple[str, tuple[dict[str, An
             yield f"{name} error", ({"code": member.code, "status": member.http_status}, [])
         for own, value in inspect.getmembers_static(member):
             method = getattr(value, "__func__", value)
-            if own.startswith("_"):
+            # The manual does not show a second name of a private method either.
+            if own.startswith("_") or (inspect.isfunction(method) and method.__name__[0] == "_"):
                 continue
             if inspect.isfunction(method):
                 yield from _described(f"{name}.{own}", method)
@@ -99,12 +101,15 @@ def settings() -> Surface:
 def etcd_flags() -> Surface:
     """What `coordinator-etcd` makes of each flag of etcd."""
     found: dict[str, Any] = {}
+    defaults = translate([], {}).flags
     for flag, value in [(flag, "true") for flag in SWITCHES] + [(flag, "7") for flag in WITH_VALUE]:
         try:
-            found[flag] = translate([f"--{flag}={value}"], {})._asdict()
+            translated = translate([f"--{flag}={value}"], {})
+            own = dict(translated.flags.items() - defaults.items())
+            found[flag] = translated._asdict() | {"flags": own}
         except (ConfigError, OSError) as error:
             found[flag] = str(error)
-    return {"coordinator-etcd": (found, [])}
+    return {"coordinator-etcd": (found, []), "coordinator-etcd defaults": (defaults, [])}
 
 
 if __name__ == "__main__":

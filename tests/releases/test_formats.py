@@ -8,6 +8,7 @@ import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.state.machine.machine import Machine
+from coordinator.wire.command import FormatRaise
 from coordinator_sdk.protocol.requests import OVERLOOKED
 from tests.releases.released import FORMATS, release_of
 
@@ -33,7 +34,7 @@ def test_nothing_new_has_the_format_of_a_release() -> None:
     released = json.loads(done.stdout)
     machine = Machine(DOMAINS)
     too_early = []
-    for kind in machine.applies:
+    for kind in machine.applies.keys() - {FormatRaise}:  # Older members must stop at that one.
         tag = str(kind.__struct_config__.tag)
         if tag not in released:
             if machine.since.get(kind, 0) <= newest:

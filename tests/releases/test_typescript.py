@@ -28,13 +28,13 @@ RESULTS = {
 
 
 def check_program(client: Path, server: CoordinatorProcess) -> set[str]:
-    """Check the program's results with a client and a server; return the client's names."""
+    """Check the program's results with a client and a server; return its public names."""
     command = [node(), PROGRAM, (client / "src").as_uri(), server.url, "orders"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     report = json.loads(done.stdout)
     assert report["results"] == RESULTS
-    return set(report["names"])
+    return {name for name in report["names"] if "._" not in name}
 
 
 def test_either_the_client_or_the_server_may_be_upgraded_first(tmp_path: Path) -> None:

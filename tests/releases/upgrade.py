@@ -46,13 +46,13 @@ async def replace(
     cluster: ClusterProcess,
     load: Load,
     take: Callable[[CoordinatorProcess], None],
+    members: list[CoordinatorProcess],
     *,
     all_lead: bool = True,
-    compares: bool = False,
 ) -> None:
-    """Have the members run another release, one after the other. After each restart all lead in
-    turn, or only the member that was restarted. With `compares`, their hash chains are checked."""
-    for member in cluster.members:
+    """Have some members run another release, one after the other. After each restart all lead in
+    turn, or only the member that was restarted, and the hash chains are compared."""
+    for member in members:
         await asyncio.to_thread(member.stop)
         take(member)
         await asyncio.to_thread(member.start, 60)
@@ -61,15 +61,15 @@ async def replace(
             await lead(cluster, other)
             await load.until_acknowledged(100)
         assert all(one.is_running for one in cluster.members), cluster.output()
-        if compares:
-            await asyncio.to_thread(check_hash_chains, cluster)
+        await asyncio.to_thread(check_hash_chains, cluster)
 
 
 async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
     """While members of both releases live together, each kind leads in turn; no call fails, nothing
     acknowledged is lost or doubled, no session ends, no member stops. The later format is used from
-    the last upgrade on, and a member of the old release is turned away then, with the reason. If
-    both have the same format, all members go back as well."""
+    the last upgrade on, and a member of the old release is turned away then, with the reason.
+    Before that, two members are upgraded and rolled back. If both releases have the same format,
+    all members go back in the end."""
     cluster = ClusterProcess(tmp_path, options=("--log-level", "info"))
     for member in cluster.members:
         release.take(member)
@@ -77,9 +77,11 @@ async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
         await asyncio.to_thread(cluster.start, 60)
         async with Load(cluster.url) as load:
             await load.until_acknowledged(100)
-            await replace(cluster, load, today, compares=release.format >= 6)
+            await replace(cluster, load, today, cluster.members[:2], all_lead=False)
+            await replace(cluster, load, release.take, cluster.members[:2], all_lead=False)
+            await replace(cluster, load, today, cluster.members)
             if release.can_return:
-                await replace(cluster, load, release.take, all_lead=False)
+                await replace(cluster, load, release.take, cluster.members, all_lead=False)
             assert await load.finish() == []
             assert load.notes.sessions_lost == 0
             assert load.notes.in_doubt == 0

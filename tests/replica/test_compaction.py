@@ -2,13 +2,14 @@
 
 import pytest
 
-from coordinator.node.housekeeping import HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import Housekeeping
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.machine import SWEEP_PER_ENTRY
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.errors import Compacted, FutureRevision
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range
 from tests.state.keyspace.support import past_versions
+from tests.support.retention import retention
 from tests.support.stepped import SteppedMember, state_of
 
 
@@ -110,18 +111,18 @@ def test_retention_by_age_bytes_and_count():
         member.advance(1000)
         member.execute(Put(b"k", b"x" * 100))
     machine, revision = member.machine, member.machine.keyspace.revision
-    aged = Housekeeping(machine, HistoryRetention(10_000, 0, 0), machine.quota_bytes).target()
+    aged = Housekeeping(machine, retention(10_000, 0, 0, quota=machine.quota_bytes)).target()
     assert revision - 12 <= aged <= revision - 9
-    assert Housekeeping(machine, HistoryRetention(0, 30, 0), 1).target() == revision - 30
-    large = Housekeeping(machine, HistoryRetention(0, 0, 5_000), 1).target()
+    assert Housekeeping(machine, retention(0, 30, 0, quota=1)).target() == revision - 30
+    large = Housekeeping(machine, retention(0, 0, 5_000, quota=1)).target()
     assert 0 < large < revision
-    assert Housekeeping(machine, HistoryRetention(0, 0, 1 << 30), 1).target() == 0
+    assert Housekeeping(machine, retention(0, 0, 1 << 30, quota=1)).target() == 0
 
 
 def test_quota_is_set_by_an_entry():
     """The configured quota becomes the cluster's by an entry, once."""
     member = churned(1)
-    housekeeping = Housekeeping(member.machine, HistoryRetention(0, 0, 0), 12_345)
+    housekeeping = Housekeeping(member.machine, retention(0, 0, 0, quota=12_345))
     (body, _cause), *rest = housekeeping.due(member.now_ms)
     assert (body, rest) == (QuotaSet(12_345), [])
     member.execute(body)
@@ -133,6 +134,6 @@ def test_full_keyspace_is_compacted():
     """At the quota housekeeping compacts, whatever the retention says."""
     member = churned(40)
     member.execute(QuotaSet(100))
-    housekeeping = Housekeeping(member.machine, HistoryRetention(0, 0, 0), 100)
+    housekeeping = Housekeeping(member.machine, retention(0, 0, 0, quota=100))
     assert housekeeping.target() > 0
     assert member.machine.keyspace.key_count(USER) == 7

@@ -23,7 +23,7 @@ def unused_tcp_port() -> int:
 @pytest.fixture
 def fast() -> RetryPolicy:
     """Hardly any pause between attempts."""
-    return RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
+    return RetryPolicy(base=0.001, cap=0.01)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator_sdk import Client, ConnectFailed, RetryPolicy
 
-FAST = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
+FAST = RetryPolicy(base=0.001, cap=0.01)
 
 
 async def refusal(text: str, url: str, **options: Any) -> str:

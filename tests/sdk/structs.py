@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache
+from importlib import import_module
+from pkgutil import iter_modules
 from random import Random
 from typing import Any
 
@@ -11,8 +13,8 @@ from hypothesis import strategies as st
 from msgspec import Struct, inspect
 
 from coordinator_sdk import protocol
-from coordinator_sdk.protocol import tickets
 
+_WITHOUT_MESSAGES = {"codec", "frames", "requests", "shapes"}
 EDGES = [0, 1, -1, 127, 128, -32, -33, 255, 256, 65_535, 65_536, 1 << 32, (1 << 63) - 1, -(1 << 63)]
 """Numbers beside which an encoding changes its form."""
 LETTERS = 'aZ0 \0\x1f"\\/\x7fé\u2028\ufeff\uffff\U0010ffff'
@@ -20,8 +22,8 @@ LETTERS = 'aZ0 \0\x1f"\\/\x7fé\u2028\ufeff\uffff\U0010ffff'
 
 def every_struct() -> list[type[Struct]]:
     """Every struct of the contract that can travel on its own."""
-    names = [name for name in protocol.__all__ if name not in ("REQUESTS", "frames")]
-    modules = [tickets, *(getattr(protocol, name) for name in names)]
+    names = {module.name for module in iter_modules(protocol.__path__)} - _WITHOUT_MESSAGES
+    modules = [import_module(f"{protocol.__name__}.{name}") for name in names]
     found = {
         kind
         for module in modules

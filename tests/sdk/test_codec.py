@@ -353,8 +353,3 @@ def test_a_client_survives_any_frame(codec: Codec, data: bytes) -> None:
             codec.decode_frame(frame)
         except DECODE_ERRORS:
             continue
-
-
-def test_decode_leaves_out_the_time() -> None:
-    """`RequestDecoder.decode` returns the floor, the requests and the failures."""
-    assert DECODERS[JSON.name].decode("[7, [], 1234]") == (7, [], [])

@@ -38,7 +38,7 @@ from coordinator_sdk.testing import free_port
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
-FAST = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
+FAST = RetryPolicy(base=0.001, cap=0.01)
 anew = pytest.mark.asyncio(loop_scope="module")
 
 
@@ -236,7 +236,7 @@ async def test_a_start_searches_at_most_100_versions(member: Running) -> None:
 @anew
 async def test_documents_are_plain_json_in_plain_keys(member: Running) -> None:
     """The key holds the document alone, without its metadata; writing the key writes the document,
-    in UTF-16 and with CRLF too."""
+    with a byte order mark and CRLF too."""
     async with Client(url(member), namespace="shop/eu") as client:
         await client.config.put("plain", Checkout(), reason="why not")
         await client.config.put("plain", Checkout(new_flow=True), share=10)
@@ -245,7 +245,7 @@ async def test_documents_are_plain_json_in_plain_keys(member: Running) -> None:
         assert json.loads(record.value) == {"max_items": 50, "new_flow": False}
         async with client.config.follow("plain", Checkout) as config:
             text = '{\r\n  "max_items": 9\r\n}'
-            put = await client.kv.put("config/shop%2Feu/plain", text.encode("utf-16"))
+            put = await client.kv.put("config/shop%2Feu/plain", text.encode("utf-8-sig"))
             await config.reached(put.revision)
             assert config.value == Checkout(max_items=9)
             version = await client.config.get("plain")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import os
 import ssl
 from collections.abc import Callable
@@ -12,8 +11,8 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from coordinator_sdk import TLS, Client, InvalidRequest
-from coordinator_sdk.files import ends_line, lines_of, read_secret, text_of
-from coordinator_sdk.trust import dialling_context
+from coordinator_sdk.files import read_secret, text_of
+from coordinator_sdk.trust import PEM_RULE, dialling_context
 from tests.sdk.server import fake_server
 from tests.support.certificates import Authority
 
@@ -21,23 +20,27 @@ SAVED: dict[str, Callable[[str], bytes]] = {
     "plain": str.encode,
     "marked": lambda text: text.encode("utf-8-sig"),
     "crlf": lambda text: text.replace("\n", "\r\n").encode(),
+    "notepad": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
+}
+UTF_16: dict[str, Callable[[str], bytes]] = {
     "powershell": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
     "big-endian": lambda text: b"\xfe\xff" + text.encode("utf-16-be"),
     "unmarked utf-16": lambda text: text.encode("utf-16-le"),
 }
-"""How text comes out of Notepad, PowerShell and others."""
 
 
 @pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
 def test_text_is_the_same_however_it_was_saved(save: Callable[[str], bytes]) -> None:
-    """Byte order marks, UTF-16 and CRLF do not change a text, whether read at once or line by
-    line."""
+    """Byte order marks and CRLF do not change a text."""
     text = "größe = 1\n\nzwei\n"
     assert text_of(save(text)).splitlines() == text.splitlines()
-    assert list(lines_of(io.BytesIO(save(text)))) == ["größe = 1", "", "zwei"]
-    first = save(text)
-    end = next(at for at in range(1, len(first)) if ends_line(first[:at]))
-    assert text_of(first[:end]).rstrip("\r\n") == "größe = 1"
+
+
+@pytest.mark.parametrize("save", UTF_16.values(), ids=UTF_16)
+def test_utf16_is_rejected(save: Callable[[str], bytes]) -> None:
+    """Without a byte order mark, it would otherwise be read as a different text."""
+    with pytest.raises(ValueError, match="UTF-8"):
+        text_of(save("S3cret"))
 
 
 def test_undecodable_text_is_rejected_with_its_line() -> None:
@@ -50,7 +53,7 @@ def test_a_secret_excludes_the_bom_and_the_line_end(tmp_path: Path) -> None:
     """Neither a file's byte order mark nor its line end is part of the secret; an empty one is no
     secret."""
     file = tmp_path / "secret"
-    file.write_bytes("S3cret \r\n".encode("utf-16"))
+    file.write_bytes("S3cret \r\n".encode("utf-8-sig"))
     assert read_secret(file) == "S3cret "
     file.write_bytes(b"\n")
     with pytest.raises(ValueError, match="is empty"):
@@ -65,13 +68,54 @@ def indented(text: str) -> bytes:
     return "".join(f"    {line}\n" for line in text.splitlines()).encode()
 
 
+def with_indented_body(text: str) -> bytes:
+    return indented(text).lstrip()
+
+
+def with_mark_after_blank_line(text: str) -> bytes:
+    return f"\n\N{BYTE ORDER MARK}{text}".encode()
+
+
+@pytest.mark.parametrize("name", ["ca", "cert", "key"])
 @pytest.mark.parametrize(
-    "save", [*SAVED.values(), indented, with_cr], ids=[*SAVED, "indented", "cr"]
+    "save",
+    [*UTF_16.values(), indented, with_cr, with_indented_body, with_mark_after_blank_line],
+    ids=[*UTF_16, "indented", "cr", "indented body", "inner mark"],
 )
+async def test_pem_that_openssl_would_skip_is_rejected(
+    tmp_path: Path, save: Callable[[str], bytes], name: str
+) -> None:
+    """The error names the file and the rule, even if the file begins with a readable block."""
+    authority = Authority(tmp_path)
+    context = authority.context("localhost")
+    ca, cert, key = map(Path, (authority.file, *authority.issue("client")))
+    file = {"ca": ca, "cert": cert, "key": key}[name]
+    file.write_bytes(file.read_bytes() + save(file.read_text()))
+    for each in (ca, cert, key):
+        os.utime(each, (1, 1))  # A file that was written just now is tried again.
+    async with fake_server(context=context) as server:
+        with pytest.raises(InvalidRequest, match=PEM_RULE) as caught:
+            await Client(f"https://localhost:{server.port}", tls=TLS(ca, cert, key)).connect()
+    assert str(file) in str(caught.value)
+
+
+@pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
+def test_concatenated_files_keep_every_authority(
+    tmp_path: Path, save: Callable[[str], bytes]
+) -> None:
+    bundle = tmp_path / "bundle.pem"
+    for name in ("first", "second"):
+        (folder := tmp_path / name).mkdir()
+        with bundle.open("ab") as file:
+            file.write(save(Path(Authority(folder).file).read_text()))
+    assert len(dialling_context(bundle).get_ca_certs()) == 2
+
+
+@pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
 async def test_pem_is_read_however_it_was_saved(
     tmp_path: Path, save: Callable[[str], bytes]
 ) -> None:
-    """Certificates and keys work as Windows saves them, and as they are pasted out of YAML."""
+    """Certificates and keys work as Windows saves them."""
     authority = Authority(tmp_path)
     context = authority.context("localhost", verifies_clients=True)
     ca, cert, key = map(Path, (authority.file, *authority.issue("client")))

@@ -28,7 +28,7 @@ async def test_replicas_with_the_same_seed_stay_distinct(server):
     async with Client(server.url) as first, Client(server.url) as second:
         for port, replica in enumerate((first, second), 8000):
             random.setstate(state)
-            await replica.services.register("seeded", port=port)
+            await replica.services.register("seeded", address="127.0.0.1", port=port)
             assert bool(await replica.locks.lock("seeded").try_acquire()) == (replica is first)
         assert len(await first.services.discover("seeded")) == 2
     assert random.getstate() == state
@@ -42,7 +42,7 @@ async def test_a_full_default_executor_does_not_block_the_client(server):
     busy = loop.run_in_executor(None, finished.wait)
     try:
         async with Client(server.url.replace("127.0.0.1", "localhost")) as client:
-            await client.services.register("busy", port=8000)
+            await client.services.register("busy", address="127.0.0.1", port=8000)
             assert len(await client.services.discover("busy")) == 1
     finally:
         finished.set()

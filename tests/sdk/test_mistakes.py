@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import pickle
 import socket
 import subprocess
 import sys
@@ -20,8 +21,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from coordinator.cli import coordctl
-from coordinator_sdk import Client, ConnectFailed, InvalidRequest, LockLost, NotHeld, testing
-from coordinator_sdk._base import filters
+from coordinator_sdk import Client, ConnectFailed, InvalidRequest, LockLost, NotHeld, sync, testing
 from coordinator_sdk._connection.clock import now
 from coordinator_sdk.config import Configuration
 from coordinator_sdk.schedules import Schedules
@@ -121,16 +121,6 @@ async def test_a_slow_cluster_is_not_called_a_blocked_event_loop(
     assert not session._renewal.stall
 
 
-@pytest.mark.medium
-async def test_a_port_without_an_address_is_reported(
-    coordinator_client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
-    async with coordinator_client.services.register("worker"):
-        assert "no address" not in caplog.text
-    async with coordinator_client.services.register("orders", port=8001):
-        assert "port 8001 but no address" in caplog.text
-
-
 @pytest.mark.parametrize(
     ("options", "method"),
     [
@@ -175,16 +165,6 @@ def test_a_guessed_method_lists_the_real_ones(
 
 
 @pytest.mark.medium
-async def test_an_address_that_is_not_a_host_is_reported(
-    coordinator_client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
-    for address in ("::1", "localhost", "http://localhost:8001", "localhost:8001"):
-        caplog.clear()
-        async with coordinator_client.services.register("orders", address=address, port=8001):
-            assert ("only the host name" in caplog.text) == address.endswith("8001")
-
-
-@pytest.mark.medium
 def test_an_http_request_without_a_session_is_explained(coordinator_server: Any) -> None:
     url = f"{coordinator_server.url}/v1/locks/a/acquire"
     assert "POST /v1/sessions" in httpx.post(url, json={"owner": "a"}, trust_env=False).text
@@ -197,21 +177,6 @@ def test_a_guessed_route_lists_similar_ones(coordinator_server: Any) -> None:
     assert response.status_code == 404
     assert "POST /v1/topics/{topic}/messages" in response.text
     assert "/v1/locks" not in response.text
-
-
-def test_a_handler_without_a_parameter_is_reported_when_it_is_declared(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    async def tick() -> None: ...
-
-    @functools.wraps(tick)
-    async def adapted(message: Any) -> None: ...
-
-    handler: Any = Client().topics.handler
-    handler("orders", group="a")(adapted)
-    assert not caplog.text
-    handler("orders", group="b")(tick)
-    assert "tick will fail on every call: define it with exactly one" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -352,16 +317,6 @@ def test_a_call_in_another_librarys_style_shows_the_usage(coordinator_sync_clien
 
 
 @pytest.mark.medium
-def test_other_brokers_patterns_are_explained(coordinator_sync_client: Any, caplog: Any) -> None:
-    with pytest.raises(InvalidRequest, match="subscribe to each topic"):
-        coordinator_sync_client.topics.subscribe(["a", "b"])
-    for pattern in ("c#.>", "orders.#", "orders/#", "orders/+/created"):
-        caplog.clear()
-        with coordinator_sync_client.topics.subscribe(pattern):
-            assert ("the wildcards are" in caplog.text) == (pattern != "c#.>")
-
-
-@pytest.mark.medium
 def test_a_fault_outside_a_with_block_warns(
     coordinator_server: Any, coordinator_sync_client: Any
 ) -> None:
@@ -380,7 +335,7 @@ def test_a_quoted_command_is_explained(coordinator_server: Any, capsys: Any) -> 
 @pytest.mark.medium
 async def test_a_peer_port_as_the_endpoint_is_explained(tmp_path: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
-    async with running(tmp_path, listen_peer_urls=(url,)):
+    async with running(tmp_path, listen_peer_urls=(url,), origins={"listen_peer_urls": "flag"}):
         with pytest.raises(ConnectFailed, match="not HTTP.*not the peer port"):
             async with Client(url, connect_timeout=1):
                 pass
@@ -413,34 +368,6 @@ def test_a_permanent_instance_is_told_which_session_to_pass(coordinator_server: 
     for mistaken in (body, body | {"session": "1" * 16}):
         assert zeros in httpx.post(url, json=mistaken, trust_env=False).text
     assert httpx.post(url, json=body | {"session": zeros}, trust_env=False).is_success
-
-
-@pytest.mark.medium
-@pytest.mark.parametrize("version", ["^1.2", "~1.2", "1.*", "1.x", "1.2", "1.2~rc1"])
-async def test_a_package_managers_range_is_reported_once(
-    version: str, coordinator_client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
-    warnings = 0 if version.startswith("1.2") else 1
-    filters._occurrences.cache_clear()
-    async with coordinator_client.services.register("orders", version=version):
-        for _ in range(2):
-            assert await coordinator_client.services.discover("orders", version=version)
-    assert caplog.text.count(">=2,<3") == warnings
-    filters._occurrences.cache_clear()
-    async with coordinator_client.cache(services=["orders"]) as cache:
-        cache.picker("orders", version=version)
-    assert caplog.text.count(">=2,<3") == 2 * warnings
-
-
-@pytest.mark.medium
-async def test_a_mapping_as_tags_is_reported_once(coordinator_client: Any, caplog: Any) -> None:
-    filters._occurrences.cache_clear()
-    services = coordinator_client.services
-    async with services.register("orders", tags={"env": "prod"}):
-        assert "metadata=" in caplog.text
-        assert await services.discover("orders", tags={"env": "prod"})
-        assert not await services.discover("orders", tags={"rack": "7"})
-    assert caplog.text.count("metadata=") == 2
 
 
 @pytest.mark.process
@@ -530,3 +457,9 @@ async def test_a_service_that_no_url_can_name_is_explained(
         async with httpx.AsyncClient(transport=transport) as http:
             with pytest.raises(httpx.ConnectError, match=hint):
                 await http.get(url)
+
+
+def test_pickling_a_client_advises_one_for_each_process() -> None:
+    for value in (Client(), sync.Client(), sync.Client().locks):
+        with pytest.raises(TypeError, match="in each process"):
+            pickle.dumps(value)

@@ -16,7 +16,7 @@ from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import DiskFull
 from coordinator_sdk import Client
 from coordinator_sdk.cluster import _backup_download
-from coordinator_sdk.cluster._backup_target import GivenUp, opened
+from coordinator_sdk.cluster._backup_target import opened
 from coordinator_sdk.errors import (
     ClientError,
     ClusterMismatch,
@@ -145,10 +145,13 @@ async def test_a_pipe_gets_the_backup(client: Client, tmp_path: Path) -> None:
 def test_a_backup_into_a_blocked_pipe_can_be_cancelled(tmp_path: Path) -> None:
     """A backup into a pipe without a reader, or with a slow one, can be cancelled."""
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(GivenUp), opened(tmp_path / "pipe", lambda: True):
+    with pytest.raises(ConnectFailed, match="canceled"), opened(tmp_path / "pipe", lambda: True):
         pytest.fail("nobody reads")
     reader = os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK)
-    with pytest.raises(GivenUp), opened(tmp_path / "pipe", lambda: True) as sink:
+    with (
+        pytest.raises(ConnectFailed, match="canceled"),
+        opened(tmp_path / "pipe", lambda: True) as sink,
+    ):
         sink.write(bytes(10 << 20))
     os.close(reader)
 

@@ -36,7 +36,9 @@ async def test_callbacks_run_with_an_unusual_factory(tmp_path):
         async with (
             Client(member.url, on_event=callback("event")) as client,
             client.config.follow("shop", dict, on_change=callback("change")),
-            client.services.register("shop", port=1, check=callback("check"), every=0.1),
+            client.services.register(
+                "shop", address="127.0.0.1", port=1, check=callback("check"), every=0.1
+            ),
         ):
             seen.remove("check")  # The first check is part of the caller's own call.
             client.topics.handler("orders", group="billing")(callback("handler"))

@@ -13,7 +13,7 @@ import uvloop
 
 from coordinator.api.login.caller import Caller
 from coordinator.domains.locks.api import API as LOCKS
-from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS
+from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS
 from coordinator_sdk.protocol.kv import Compact
 from tests.support.member import Running, running
 from tests.support.waiting import until

@@ -47,8 +47,8 @@ async def test_clients_learn_of_the_leader_in_turns(tmp_path: Path) -> None:
         with patch.object(member.serving, "websockets", dict.fromkeys(clients)):
             member.serving._on_leader_lost()
             member.serving._on_leader_found()
-            assert [each.announce.call_count for each in clients] == [1, 0, 0]
-            await until(lambda: clients[-1].announce.called)
+            assert [each.output.announce.call_count for each in clients] == [1, 0, 0]
+            await until(lambda: clients[-1].output.announce.called)
         assert [each.send_away.call_count for each in clients] == [1, 0, 0]
 
 

@@ -27,7 +27,7 @@ def complaint(path: str, name: str | None) -> str | None:
 
 
 @pytest.mark.parametrize(
-    "page", ["ARCHITECTURE.md", "sdk/ARCHITECTURE.md", "docs/reference/admission.md"]
+    "page", ["ARCHITECTURE.md", "sdk/ARCHITECTURE.md", "docs/contributing/admission.md"]
 )
 def test_architecture_references_exist(page: str) -> None:
     """Every file and function that the page names exists."""

@@ -37,6 +37,7 @@ def test_other(): {other}
     ("flaky", "other", "status", "line"),
     [
         (RERUNS_MAX, "pass", 0, "passed only in a rerun: quick: test_suite::test_flaky[0]"),
+        (1, "pass", 0, "    AssertionError: assert ''"),
         (RERUNS_MAX + 1, "pass", 1, f"{RERUNS_MAX + 1} tests needed a rerun"),
         (1, "assert False", 1, "failed: quick: test_suite::test_other"),
         (1, "pytest.skip('no time')", 1, "not listed in allowed_skips.toml"),

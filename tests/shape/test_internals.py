@@ -59,6 +59,17 @@ def test_the_list_of_internals_names_exactly_the_modules_that_read_frames():
     assert [place for place in places if not any(path.startswith(place) for path in readers)] == []
 
 
+def test_only_one_module_of_the_sdk_lists_the_frames_of_threads():
+    """It pauses the garbage collector, which would deadlock early releases of Python 3.11."""
+    callers = {
+        source.path
+        for source in sources(*PRODUCT)
+        for node in ast.walk(source.tree)
+        if isinstance(node, ast.Attribute) and node.attr == "_current_frames"
+    }
+    assert callers == {f"{SDK}_connection/process.py"}
+
+
 @pytest.mark.parametrize(
     ("text", "is_found"),
     [

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.cli.cluster.upgrade import FIRST_RELEASES
 from coordinator.wire.command import FORMAT
 from coordinator_sdk import __version__
 from tests.shape.domain_parts import parts
@@ -43,13 +44,11 @@ def test_structs_are_named_in_the_singular() -> None:
     assert [singular(name) for name in names] == singulars
 
 
-def test_an_already_released_format_is_detected(tmp_path: Path) -> None:
+def test_an_already_released_format_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """The generator detects whether a released version already has the domain's format."""
-    page = tmp_path / "docs" / "howto" / "upgrade.md"
-    page.parent.mkdir(parents=True)
     for version, release in (("0.0.1", "0.0.1"), (__version__, "")):
-        page.write_text(f"| {FORMAT} | {version} | topics | |\n", encoding="utf-8")
-        assert release_of_format(tmp_path) == release
+        monkeypatch.setitem(FIRST_RELEASES, FORMAT, version)
+        assert release_of_format() == release
 
 
 @pytest.mark.slow

@@ -36,7 +36,7 @@ INTERFACE = [
     Allowed(
         "_grants consumers jobs services signals",
         "_borrow _live _open _in_next_cluster _keep _in_use _users _end _close_in_background "
-        "_explain _releases _link _is_lost_early _registrations _close_unused",
+        "_explain _releases _link _is_lost_early _registrations",
         "What is attached to a session borrows it, keeps it open and reports its loss.",
     ),
     Allowed(
@@ -46,7 +46,8 @@ INTERFACE = [
     ),
     Allowed(
         "client _parts",
-        "_make_part _make_link _link _client _start_over _start_workers _stop_workers _settle",
+        "_make_part _make_link _link _client _start_over _start_workers _stop_workers _settle "
+        "_remind_later _close _last_requests _answers",
         "The client creates its parts and runs their life cycle.",
     ),
     Allowed(
@@ -65,7 +66,6 @@ INTERFACE = [
         "_registrations _stays_registered _live_sessions _dependents _is_dedicated _title",
         "A dropped client lists what it holds.",
     ),
-    Allowed("cache", "_reach", "A synchronous client connects within the timeout of a first call."),
     Allowed(
         "locks", "_set_loss _mark_seen", "Programs see the event of a reentrant lock, but not this."
     ),
@@ -77,11 +77,16 @@ INTERFACE = [
     Allowed("_connection services", "_jump_over", "The greeting says what a failover has lost."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
     Allowed("_connection", "_path _read_file", "A connection follows its credential's file."),
-    Allowed("client", "_with_timeout", "A retry policy without a deadline takes the timeout."),
+    Allowed("sessions", "_is_in_use _make_cancel", "A session asks its grants before it ends."),
+    Allowed(
+        "web",
+        "_check_workers _answers",
+        "An application starts its workers after it has connected.",
+    ),
     Allowed("_base", "_factory", "A decorator creates a new grant for each call."),
     Allowed(
         "testing",
-        "_title _dependents _rotation _worker _lanes _repeat",
+        "_title _dependents _rotation _worker _lanes _repeat _close",
         "Test tools inspect what a client holds and runs.",
     ),
     Allowed(
@@ -93,9 +98,9 @@ INTERFACE = [
     Allowed(
         SERVER,
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
-        "protocol._filters protocol._positions _read_by_record "
-        "config._document_type config._unknown_fields web._run_channel _explain _utf8_of "
-        "_refusal_reason _SDK_TICKET _SESSION_ENDED _TICKET_AFTER_FAILURE _with_source",
+        "protocol._cron protocol._filters protocol._topic_names _read_by_record "
+        "config._document_type config._unknown_fields web._run_channel "
+        "_FAILED _refusal_reason _SDK_TICKET _SESSION_ENDED _TICKET_AFTER_FAILURE _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),
 ]

@@ -43,7 +43,7 @@ class Administration:
             for host in self._spoiled():
                 if host.node is not None:
                     host.is_spoiled = False  # What was damaged was not needed any more.
-                elif host.has_ended and await self._remove(host):
+                elif (host.has_ended or host.disk.identity is None) and await self._remove(host):
                     changing.append(asyncio.ensure_future(self._add()))
             await asyncio.sleep(0.3)
         await asyncio.gather(*changing)

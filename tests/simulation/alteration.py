@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from coordinator.wire.command import LOWEST
 from tests.simulation.cluster import Cluster
 
 ALTERED_SHARE = 0.4
@@ -47,7 +48,7 @@ class Alteration:
     def _alter(self) -> None:
         host = self.rng.choice(self.cluster.wanted)
         node = host.node
-        if node is None or node.machine.format < 2 or node.machine.differs_from:
+        if node is None or node.machine.format < LOWEST or node.machine.differs_from:
             return
         self.cluster.counts["altered states"] += 1
         self.cluster.note(f"{host.name}: the state is altered")

@@ -19,7 +19,6 @@ from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram
 from coordinator.node.cluster_view import MembershipEnded
 from coordinator.node.engine import Engine
-from coordinator.node.membership.bootstrap import CannotJoin
 from coordinator.node.node import Node
 from coordinator.raft import Role
 from coordinator.state.domain import Domain
@@ -91,6 +90,8 @@ class Host:
         self.life: Life | None = None
         self.node: Node | None = None
         self.network: MemoryNetwork | None = None
+        self._first_network: MemoryNetwork | None = None
+        """The network on which a member without data waits."""
         self.is_removed = False
         self.is_leaving = False
         self.is_spoiled = False
@@ -115,8 +116,12 @@ class Host:
     def open_network(self) -> MemoryNetwork:
         """Provide the network for the member's current process."""
         urls = self.config.listen_peer_urls
-        self.network = self.cluster.switchboard.open(self.name, urls)
-        return self.network
+        network = self.cluster.switchboard.open(self.name, urls)
+        if self.network is None or self.network.is_over:
+            self.network = network
+        else:
+            self._first_network = network
+        return network
 
     def boot(self) -> None:
         """Start the member."""
@@ -164,8 +169,6 @@ class Host:
             self.counts["wiped members refused"] += 1
         elif isinstance(failure, MembershipEnded) and self.is_leaving:
             self.counts["members that left"] += 1
-        elif isinstance(failure, CannotJoin):
-            self.counts["joins refused"] += 1  # Those it asked may lag behind; it tries again.
         elif isinstance(failure, ConfigError) and self.disk.identity is None:
             # Its flags name the members there are: it was removed again before it had begun.
             self.counts["joins refused"] += 1
@@ -173,8 +176,9 @@ class Host:
             self.cluster.complain(f"{self.name} stopped over {failure!r}")
 
     def _leave_network(self, *, is_silent: bool) -> None:
-        if self.network is not None and not self.network.is_over:
-            self.cluster.switchboard.end(self.network, is_silent=is_silent)
+        for network in (self._first_network, self.network):
+            if network is not None and not network.is_over:
+                self.cluster.switchboard.end(network, is_silent=is_silent)
 
     def wipe(self) -> None:
         """Lose the disk; a new one takes its place."""
@@ -192,6 +196,8 @@ class Host:
     def _end(self, *, is_silent: bool) -> None:
         life, self.life, self.node = self.life, None, None
         if life is not None:
+            if self.is_spoiled and self.disk.identity is None:  # It has waited instead of joining.
+                self.counts["wiped members refused"] += 1
             life.end()
         self.disk.is_in_use = False
         self._leave_network(is_silent=is_silent)

@@ -59,6 +59,7 @@ class Disk:
         self.database = MemoryDatabase()
         self.identity: MemberIdentity | None = None
         self.format = 1
+        self.contested = ""
         self.latency = QUICK_SECONDS
         self.stalled_until = 0.0
         self.congestion = 0.0
@@ -192,7 +193,7 @@ class DelayedLog:
 
     @property
     def waiting_bytes(self) -> int:
-        """See `LogWriter.waiting_bytes`."""
+        """See `MemoryLog.waiting_bytes`."""
         return self._log.waiting_bytes
 
     @property
@@ -272,6 +273,15 @@ class Directory(DiskDirectory):
             cluster_id=cluster_id,
         )
         return self._disk.identity
+
+    def contest(self, reason: str) -> None:
+        """Note that the member must not serve again; durable at once."""
+        self._disk.contested = reason
+
+    def refuse_if_contested(self) -> None:
+        """Refuse a member that must not serve again."""
+        if self._disk.contested:
+            raise DirectoryForeign(self._disk.contested)
 
     async def open_log(
         self, notify: Callable[[Callable[[], None]], object]

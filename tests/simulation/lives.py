@@ -14,6 +14,7 @@ from coordinator.domains import DOMAINS
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Proposal, envelope_of
+from coordinator.state.machine import recovery_wait
 from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import reset_for_restore
@@ -54,6 +55,7 @@ class Life:
         else:
             machine = _run(load_machine(DOMAINS, MemoryStateStore(database)))
             reset_for_restore(machine, [1], [])
+            machine.timers.cancel(recovery_wait.TIMER)
             # The member starts with what the restore has written.
             database.write(machine_batch(machine))
             machine = _run(load_machine(DOMAINS, MemoryStateStore(database)))

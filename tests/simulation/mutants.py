@@ -23,7 +23,6 @@ from coordinator.domains.services import commands as service_commands
 from coordinator.domains.services import model as service_model
 from coordinator.domains.topics.consumers import commands as consumer_commands
 from coordinator.domains.topics.consumers import open_batch, taking
-from coordinator.domains.topics.plain_publishes import TopicEnd
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.engines.raft.exchange import Peers
@@ -92,7 +91,6 @@ from tests.simulation.mutations import (
     sharing,
     state,
     together,
-    topics,
 )
 from tests.storage.memory_state import MemoryStateStore
 
@@ -317,7 +315,6 @@ MUTANTS: dict[str, Mutant] = {
     "trust any follower": Mutant(Leader, "read", reads.trust_any_follower, FIVE, DIVISIONS),
     "read without waiting": Mutant(Replica, "read", reads.read_without_waiting),
     "skip events": Mutant(WatchHub, "publish", reads.skip_events),
-    "write over the last message": Mutant(TopicEnd, "__init__", topics.write_over_the_last_message),
     "skip events of a run": Mutant(
         WatchHub, "publish_batch", reads.skip_events_of_a_run, profile=MANY_WRITES
     ),

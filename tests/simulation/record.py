@@ -23,7 +23,6 @@ from coordinator.replica.effects import Effects
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import Events
 from coordinator.state.machine.applied import Applied, AppliedBatch
-from coordinator.wire import features
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import PutResult
 from coordinator_sdk.protocol.locks import LockAcquire
@@ -38,9 +37,6 @@ _encode = msgspec.msgpack.Encoder().encode
 
 MESSAGES_MAX = 300_000
 """Messages between members in one run; a run takes less than a quarter of that."""
-
-CIRCLES_REFUSED_SINCE = 3
-"""The first format with deadlock detection."""
 
 
 @dataclass
@@ -77,10 +73,6 @@ class Record:
         denied: Every change of which a client was told that it is not applied.
         nested: What was asked by whoever takes one lock inside the other, by ticket.
         circles: What of that was refused because of a circle, and the revision of then.
-        last_unjudged: The last revision before the members of the cluster knew of each other that
-            all refuse circles.
-        last_unaccounted: The last revision before the cluster accounted for every planned time.
-        last_split_hand_over: The last revision at which the locks of a set were handed over apart.
         latch_waits: Who has waited for latches.
         acknowledged: Messages that members of consumer groups have acknowledged, or tried to.
         forgotten_runs: The name and token of each job run that a client has asked to forget.
@@ -97,9 +89,6 @@ class Record:
     denied: list[Any] = field(default_factory=list)
     nested: dict[str, LockAcquire] = field(default_factory=dict)
     circles: list[tuple[int, LockAcquire]] = field(default_factory=list)
-    last_unjudged: int = 0
-    last_unaccounted: int = 0
-    last_split_hand_over: int = 0
     latch_waits: list[LatchWait] = field(default_factory=list)
     acknowledged: set[tuple[str, str, int]] = field(default_factory=set)
     forgotten_runs: set[tuple[str, int]] = field(default_factory=set)
@@ -135,18 +124,12 @@ class Record:
         self, replica: Replica, entry: Entry, chain: bytes, number: int, events: Events
     ) -> None:
         self.consensus.applied(replica, entry)
-        if replica.machine.format < CIRCLES_REFUSED_SINCE:
-            self.last_unjudged = max(self.last_unjudged, number)
-        if replica.machine.format < features.SCHEDULE_ACCOUNTING:
-            self.last_unaccounted = max(self.last_unaccounted, number)
-        if replica.machine.format < features.SET_HAND_OVERS:
-            self.last_split_hand_over = max(self.last_split_hand_over, number)
         if replica.standing.id not in replica.machine.removed:
             # With the removal of the last older member the others go over to the next format.
             self._compare_chain(replica.standing.id, entry.index, chain)
         if not events:
             return
-        last = self.revisions[-1].number if self.revisions else 1
+        last = self.revisions[-1].number if self.revisions else replica.machine.keyspace.origin or 1
         if number == last + 1:
             self.revisions.append(Revision(number, self.now(), entry.index, events))
         elif number > last + 1:

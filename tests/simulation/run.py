@@ -211,7 +211,6 @@ class Run:
             host.boot()
         supervising = asyncio.ensure_future(self._supervise())
         work = self.workload
-        work.is_mixed = self.upgrade.is_mixed
         jobs = [work.write, work.lock, work.lock, work.read, work.write_plainly, work.compact]
         if not self.faults.plan.is_stormy:
             jobs += [work.write, work.lock, work.lock, work.publish, work.read_on]
@@ -415,7 +414,7 @@ class Run:
         found += checkers.check_locks(lasting)
         found += checkers.check_semaphores(lasting)
         found += checkers.check_limits(lasting)
-        found += checkers.check_circles(lasting, self.upgrade.is_mixed)
+        found += checkers.check_circles(lasting)
         found += checkers.check_hand_overs(lasting)
         found += checkers.check_jobs(lasting)
         found += checkers.check_groups(lasting)

@@ -56,10 +56,11 @@ def test_mutation_matches_the_signature_and_is_undone(name: str):
     with mutated(name):
         wrong = getattr(mutant.owner, mutant.name)
         assert wrong is not right
-        parameters = inspect.signature(right).parameters.values()
+        assert isinstance(wrong, property) == isinstance(right, property)
+        parameters = inspect.signature(getattr(right, "fget", right)).parameters.values()
         by_name = [each.name for each in parameters if each.kind is each.KEYWORD_ONLY]
         by_place = [each for each in parameters if each.kind is each.POSITIONAL_OR_KEYWORD]
-        inspect.signature(wrong).bind(*by_place, **dict.fromkeys(by_name))
+        inspect.signature(getattr(wrong, "fget", wrong)).bind(*by_place, **dict.fromkeys(by_name))
     assert getattr(mutant.owner, mutant.name) is right
 
 

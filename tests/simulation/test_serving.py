@@ -64,7 +64,7 @@ class HungAtElection(LivenessRun):
         assert successor is not None
         host.disk.stalled_until = self.loop.now + 5
         with patch.object(core_of(host.node.replica), "receive"):
-            successor.cluster.membership.transfer(0, lambda answer: None)
+            successor.cluster.transfer(0, lambda answer: None)
             await self._watch(0.2)
         await self._watch(3)
         assert host.node.cluster.behind == 0

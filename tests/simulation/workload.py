@@ -85,7 +85,6 @@ class Workload:
 
     Attributes:
         is_ending: No new work is begun any more.
-        is_mixed: Whether members of an older release take part.
         sessions: Every session that was opened.
         watched: What each watcher saw, in order.
         lost: By watcher, the revisions that were compacted before it could see them.
@@ -96,7 +95,6 @@ class Workload:
     rng: random.Random
     counts: Counter[str] = field(default_factory=Counter)
     is_ending: bool = False
-    is_mixed: bool = False
     sessions: list[Session] = field(default_factory=list)
     watched: dict[int, list[Event]] = field(default_factory=dict)
     lost: dict[int, list[tuple[int, int]]] = field(default_factory=dict)

@@ -80,7 +80,7 @@ KEPT = (
     Kept(
         "a message id",
         message_ids.KEPT_MS,
-        lambda view: view.get(topics.timer_key(message_ids.KIND, SPACE, "audit")),
+        lambda view: view.get(topics.key_of(message_ids.KIND, SPACE, "audit")),
     ),
     Kept(
         "a deleted topic",

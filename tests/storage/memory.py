@@ -290,7 +290,7 @@ class MemoryLog:
     @property
     def waiting_bytes(self) -> int:
         """Encoded bytes of the batches that `sync` would write."""
-        return self._syncs.waiting_bytes
+        return sum(len(batch.piece) for batch in self._syncs._waiting)
 
     def submit(self, batch: LogBatch, callback: BatchCallback, *, reserve: bool = False) -> None:
         """See `LogWriter.submit`."""
@@ -358,7 +358,6 @@ def open_memory_log(
     directory: str = "log",
     *,
     on_state: Callable[[LogState], None] | None = None,
-    create: bool = True,
     segment_bytes: int = MEMORY_SEGMENT_BYTES,
     first_segment_bytes: int = MEMORY_SEGMENT_BYTES,
     random_bytes: Callable[[int], bytes] = bytes,
@@ -369,7 +368,6 @@ def open_memory_log(
         files: The disk.
         directory: Where on it the segments are.
         on_state: Told of every change of the state, inside `sync`.
-        create: Begin a new log if there is none.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log.
         random_bytes: Where the id of a new log comes from; zeros by default.
@@ -382,7 +380,6 @@ def open_memory_log(
     log, contents = open_segments(
         files,
         directory,
-        create=create,
         segment_bytes=segment_bytes,
         first_segment_bytes=first_segment_bytes,
         random_bytes=random_bytes,

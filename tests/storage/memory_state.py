@@ -149,7 +149,9 @@ class MemoryStateStore(StateStore):
         for start in range(0, len(records), batch_rows):
             yield records[start : start + batch_rows]
 
-    async def load_versions(self, batch_rows: int = LOAD_ROWS) -> AsyncIterator[list[VersionRow]]:
+    async def load_versions(
+        self, batch_rows: int = LOAD_ROWS, *, verify: bool = True
+    ) -> AsyncIterator[list[VersionRow]]:
         """See `StateStore.load_versions`."""
         rows = self._sorted()
         for start in range(0, len(rows), batch_rows):

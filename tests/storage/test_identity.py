@@ -63,7 +63,7 @@ def test_second_process_is_refused(tmp_path: Path):
         "from coordinator.storage.errors import DirectoryInUse\n"
         "from coordinator.storage.identity import DataDirectory\n"
         "try:\n    DataDirectory.open(sys.argv[1])\n"
-        "except DirectoryInUse as error:\n    print(error.pid, error)\n"
+        "except DirectoryInUse as error:\n    print(error)\n"
     )
     result = subprocess.run(
         [sys.executable, "-c", code, str(tmp_path / "data")],
@@ -74,7 +74,7 @@ def test_second_process_is_refused(tmp_path: Path):
         cwd=Path(__file__).parents[2],
     )
     assert result.stdout.startswith(
-        f"{os.getpid()} data directory {tmp_path / 'data'} is in use by"
+        f"data directory {tmp_path / 'data'} is in use by process {os.getpid()};"
     )
     with pytest.raises(DirectoryInUse):
         DataDirectory.open(tmp_path / "data")

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.storage.errors import LogDamaged, StorageClosed, StorageFailed
+from coordinator.storage.errors import StorageClosed, StorageFailed
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
 from coordinator.storage.sync_queue import LogState
@@ -165,15 +165,6 @@ def test_closed_log_accepts_nothing(bench: LogBench):
     with pytest.raises(StorageClosed):
         bench.log.submit(batch(3, 3), lambda error: None)
     assert bench.open().last_index == 2
-
-
-def test_missing_log_is_refused_where_one_must_exist(bench: LogBench, tmp_path: Path):
-    """A member that has voted does not start with an empty log."""
-    other = (
-        DiskLogBench(tmp_path / "other") if isinstance(bench, DiskLogBench) else MemoryLogBench()
-    )
-    with pytest.raises(LogDamaged, match="missing"):
-        other.open(create=False)
 
 
 def test_write_now_takes_only_plain_appends(bench: LogBench):

@@ -132,9 +132,10 @@ def test_newer_schema_is_refused(tmp_path: Path):
     path = tmp_path / "state.db"
     migrate.upgrade(path)
     execute(path, "UPDATE alembic_version SET version_num = '9999'")
-    with pytest.raises(SchemaTooNew, match=rf"9999.*{SCHEMA_HEAD}.*newer release") as raised:
+    with pytest.raises(
+        SchemaTooNew, match=rf"revision 9999, .* up to {SCHEMA_HEAD};.*newer release"
+    ):
         migrate.upgrade(path)
-    assert (raised.value.revision, raised.value.newest) == ("9999", SCHEMA_HEAD)
     assert migrate.schema_revision(path) == "9999"
 
 
@@ -246,3 +247,10 @@ def test_sqlite_errors_are_distinguished():
         (sqlite3.SQLITE_BUSY, StorageFailed),
     ):
         assert type(translate_sqlite(error(code), "x")) is expected
+
+
+def test_a_sqlite_that_cannot_write_backups_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 26, 0))
+    with pytest.raises(StorageFailed, match=r"3\.27"):
+        migrate.upgrade(tmp_path / "state.db")
+    assert list(tmp_path.iterdir()) == []

@@ -10,6 +10,7 @@ import stat
 import subprocess
 import sys
 from collections.abc import Awaitable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ import pytest
 from sqlalchemy import ClauseElement, event, exc
 
 from coordinator.storage.errors import DiskFull, StateDamaged, StorageError, StorageFailed
-from coordinator.storage.state import StateStore
+from coordinator.storage.state import StateBatch, StateStore
 from tests.storage.batches import all_versions, batch, check_integrity, full_batch, row
 
 
@@ -312,3 +313,21 @@ async def test_cancelled_reads_do_no_harm(tmp_path: Path):
 async def open_snapshot(store: StateStore) -> None:
     async with store.snapshot():
         await asyncio.Event().wait()
+
+
+async def test_a_received_database_is_still_written_after_its_directory_has_moved(tmp_path):
+    """SQLite opens the write-ahead file of such a database only at a connection's first read."""
+    (tmp_path / "data").mkdir()
+    path = tmp_path / "data" / "state.db"
+    await (await StateStore.open(path)).close()
+    with closing(sqlite3.connect(path)) as connection:
+        connection.execute("PRAGMA journal_mode = DELETE")
+    store = await StateStore.open(path)
+    try:
+        (tmp_path / "data").rename(tmp_path / "moved")
+        changes = StateBatch()
+        changes.meta["applied_index"] = 7
+        await store.write(changes)
+        assert store.durable_index == 7
+    finally:
+        await store.close()

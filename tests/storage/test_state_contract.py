@@ -115,9 +115,8 @@ async def test_versions_are_read_in_order(bench: Bench):
 async def test_many_versions_are_written_whole(bench: Bench):
     """However many versions a batch has, each is there once with its own value."""
     written: list[VersionRow] = []
-    for index, count in enumerate(
-        (ROWS_PER_INSERT - 1, ROWS_PER_INSERT, 2 * ROWS_PER_INSERT + 1), 1
-    ):
+    most = max(ROWS_PER_INSERT)
+    for index, count in enumerate((most - 1, most, most + 1, 2 * sum(ROWS_PER_INSERT)), 1):
         rows = [row(len(written) + number, key=b"%d" % number) for number in range(2, count + 2)]
         await bench.store.write(batch(index, *rows))
         written += rows

@@ -74,7 +74,9 @@ class ApplicationFailures:
 
     async def _break_services(self, client: Client, stack: contextlib.AsyncExitStack) -> None:
         async def register(service: str, number: int) -> Any:
-            registration = client.services.register(service, instance=f"{service}-{number}", port=1)
+            registration = client.services.register(
+                service, instance=f"{service}-{number}", address="127.0.0.1", port=1
+            )
             return await stack.enter_async_context(registration)
 
         for number in range(2):
@@ -108,7 +110,8 @@ class ApplicationFailures:
                 await asyncio.sleep(0.25)
 
         for topic, group, handler in (("emails", "mailer", hang), ("documents", "indexer", dawdle)):
-            consumer = await stack.enter_async_context(client.topics.consume(topic, group=group))
+            consumer = client.topics.consume(topic, group=group, ack_within=30)
+            await stack.enter_async_context(consumer)
             self._tasks.append(asyncio.create_task(consumer.handle(handler)))
         await client.topics.publish_many([("emails", b"welcome")] * 3)
         self._tasks.append(asyncio.create_task(publish()))
@@ -131,7 +134,7 @@ class ApplicationFailures:
         await client._link.call(ScheduleSet("default", "send-digest", "5s"))
 
     async def _clean_up(self, client: Client) -> None:
-        async with client.services.register("mail", instance="mail-0", port=1):
+        async with client.services.register("mail", instance="mail-0", address="127.0.0.1", port=1):
             pass
         for domain, name in EXPECTED.values():
             if domain == "consumers":

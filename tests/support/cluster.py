@@ -18,6 +18,7 @@ from coordinator.domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
+from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator.server.server import Server, listen
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.support import production
@@ -153,3 +154,12 @@ async def together(
         for one in created:
             await one.prepare()
         yield cluster
+
+
+async def restore_three(backup: Path, folder: Path) -> Path:
+    """Restore the data directories of three members into a new folder, and return that."""
+    await asyncio.to_thread(folder.mkdir)
+    for name in NAMES:
+        origin = restored_origin(name, CLUSTER, "", (f"http://{name}:2380",), random.getrandbits)
+        await restore_directory(str(backup), str(folder / name), DOMAINS, origin)
+    return folder

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coordinator.node.node import Node
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 
 
 def copy_records(node: Node, original: str, first: int, end: int) -> None:

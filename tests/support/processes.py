@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import urllib.request
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -80,3 +81,11 @@ async def outage(cluster: ClusterProcess, seconds: float) -> None:
     cluster.kill()
     await asyncio.sleep(seconds)
     await asyncio.gather(*(start(member) for member in cluster.members))
+
+
+def resident_bytes(url: str) -> float:
+    """Ask a member what its process holds."""
+    with urllib.request.urlopen(f"{url}/metrics", timeout=30) as answer:
+        lines = answer.read().decode().splitlines()
+    gauge = "process_resident_memory_bytes "
+    return next(float(line.split()[1]) for line in lines if line.startswith(gauge))

@@ -276,17 +276,18 @@ def _secured(member: CoordinatorProcess) -> CoordinatorProcess:
     return member
 
 
-def _open(url: str, within: float) -> Any:
+def _open(request: str | urllib.request.Request, within: float) -> Any:
     """Open a URL for `CoordinatorProcess`, which itself knows neither CAs nor credentials."""
+    url = request if isinstance(request, str) else request.full_url
     if not url.startswith("https://"):
-        return _plain_open(url, within)
+        return _plain_open(request, within)
     opener = urllib.request.build_opener(
         urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=client_context())
     )
     token = _tokens.get(f"https://{urlsplit(url).netloc}")
     if token and urlsplit(url).path.startswith("/v1/"):
         opener.addheaders = [("authorization", f"Bearer {token}")]
-    return opener.open(url, timeout=within)
+    return opener.open(request, timeout=within)
 
 
 testing._open = _open

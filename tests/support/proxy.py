@@ -64,8 +64,8 @@ class Network:
         """Attach the network to a cluster."""
         self._members = [member.name for member in cluster.members]
         text = ",".join(f"{one.name}={one.peer_url}" for one in cluster.members)
-        ids = InitialCluster.parse(text, TOKEN).member_ids
-        self._names = {id: name for name, id in ids.items()}
+        initial = InitialCluster.parse(text, TOKEN)
+        self._names = {initial.member_id(name): name for name in self._members}
         return self
 
     async def __aenter__(self) -> Network:

@@ -216,6 +216,11 @@ def test_auth_token_is_read_as_etcd_writes_it() -> None:
 # ---------------------------------------------------------------- simple tokens
 
 
+async def test_logins_of_one_millisecond_get_different_simple_tokens() -> None:
+    member = MemberCredentials(auth_token="simple")
+    assert await member.token() != await member.token()
+
+
 async def test_simple_tokens_are_valid_on_all_members_while_used() -> None:
     """A simple token is accepted by every member, stays valid while used, and can't be altered."""
     member = MemberCredentials(auth_token="simple")

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import AsyncIterator
+from pathlib import Path
 
+import openapi_spec_validator
 import pytest
 import pytest_asyncio
 
 from coordinator.api.http.description import CORE_TAGS
+from coordinator.domains import apis
 from coordinator.domains.latches.api import API as LATCHES
 from coordinator.server.http.pages import page_folder
 from tests.support.member import Running, running
@@ -49,6 +54,23 @@ async def test_the_document_says_what_needs_a_credential(member: Running) -> Non
     assert {"bearer": []} in paths["/v1/kv/put"]["post"]["security"]
     assert paths["/v1/auth/login"]["post"]["security"] == []
     assert paths["/readyz"]["get"]["security"] == []
+
+
+@pytest.mark.slow
+async def test_the_whole_document_is_valid(tmp_path: Path) -> None:
+    """It also declares the size of integers, and the responses of the routes that return text."""
+    async with running(tmp_path, domains=apis()) as whole:
+        described = (await whole.request("GET", "/openapi.json")).json
+        for path in ("/livez", "/readyz", "/metrics", "/livez/{check}", "/readyz/{check}"):
+            answer = await whole.request("GET", path.replace("{check}", "unknown"))
+            declared = described["paths"][path]["get"]["responses"][str(answer.status)]
+            assert list(declared["content"]) == [answer.headers["content-type"].partition(";")[0]]
+    openapi_spec_validator.validate(described)
+    paths = described["paths"]
+    assert len({re.sub(r"{\w+}", "{}", path) for path in paths}) == len(paths)
+    assert set(paths["/v1/topics/{topic}/signals"]) == {"get", "post"}
+    text = json.dumps(described)
+    assert text.count('"type": "integer"') == text.count('"format": "int64"') > 0
 
 
 async def test_the_explorer_runs_no_foreign_script(member: Running) -> None:

@@ -150,3 +150,29 @@ async def test_parameters_are_read_from_signatures_as_fastapi_reads_them(member:
         assert parameters.query_names == in_query, route.path
         if "requestBody" not in (route.openapi_extra or {}):  # Such a route reads its own body.
             assert (parameters.body is not None) == ("requestBody" in operation), route.path
+
+
+@pytest.mark.parametrize(
+    ("method", "body", "headers"),
+    [
+        ("DELETE", {"guard": {"token": 1}}, []),
+        ("PUT", b"new", [("if-match", '"1"')]),
+        ("PUT", b"new", [("if-none-match", "*")]),
+        ("DELETE", b"", [("if-unmodified-since", "Thu, 01 Jan 1970 00:00:00 GMT")]),
+    ],
+)
+async def test_a_write_is_not_applied_without_its_condition(
+    member: Running, method: str, body: Any, headers: list[tuple[str, str]]
+) -> None:
+    """The route would not read it, so the request is refused."""
+    await ask(member, "PUT", "kv/report", b"old")
+    revision = member.node.revision
+    assert (await member.request(method, "/v1/kv/report", body, headers)).status == 400
+    assert member.node.revision == revision
+
+
+@pytest.mark.parametrize("body", [b"", b"{}", b"null", b"{}\n"])
+async def test_a_body_that_says_nothing_is_accepted(member: Running, body: bytes) -> None:
+    """Some HTTP libraries send one with every request."""
+    await ask(member, "PUT", "kv/report", b"old")
+    await ask(member, "DELETE", "kv/report", body)

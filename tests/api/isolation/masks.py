@@ -17,7 +17,8 @@ CHOSEN_IDS_MAX = 1 << 24
 def _is_revision(field: str, value: Any) -> bool:
     """The generation of a group is the revision of its last change; an index counts entries."""
     names = "revision", "generation", "passed_generation", "rev", "raftIndex", "raftAppliedIndex"
-    return field in names or field.endswith(("_revision", "Revision"))
+    is_end_of_jump = field == "after" and isinstance(value, int) and value > UNIX_MS
+    return is_end_of_jump or field in names or field.endswith(("_revision", "Revision"))
 
 
 def _is_token(field: str, value: Any) -> bool:
@@ -29,6 +30,8 @@ def _is_id(field: str, value: Any) -> bool:
     """Ids that a server has chosen: at random, or from a revision or a counter."""
     if field == "id":
         return isinstance(value, int) or re.fullmatch(r"\d+\.\d+", value) is not None
+    if field == "cluster" and isinstance(value, str):
+        return re.fullmatch("[0-9a-f]{1,16}", value) is not None
     names = "cluster", "member", "client", "key", "cluster_id", "member_id", "leader"
     is_member = field == "ID" and value > CHOSEN_IDS_MAX
     return is_member or (field in names and isinstance(value, int))
@@ -46,12 +49,18 @@ def _is_cluster_limit(field: str, value: Any) -> bool:
     return field in ("dbSize", "dbSizeInUse")
 
 
+def _is_directory(field: str, value: Any) -> bool:
+    """The two members need their own data directories."""
+    return field == "data_dir"
+
+
 FIELD_MASKS: dict[str, Callable[[str, Any], bool]] = {
     "revision": _is_revision,
     "token": _is_token,
     "id": _is_id,
     "time": _is_time,
     "limit": _is_cluster_limit,
+    "directory": _is_directory,
 }
 TEXT_MASKS = {
     "revision": re.compile(r"(?<=^waiter/)\d+$"),

@@ -414,7 +414,8 @@ async def test_a_new_pattern_does_not_displace_a_hidden_one_that_holds(member: R
             await ask(member, "filler", request)
     assert "pay.>" in (await ask(member, ROOT, ConsumerGroupGet(*group))).patterns
     await allow(member, "filler", DomainPermission("topic:subscribe", "full", "pay.*"))
-    await ask(member, "filler", join)
+    with pytest.raises(Exhausted, match="patterns"):  # A visible one keeps its messages too.
+        await ask(member, "filler", join)
 
 
 async def test_a_partly_readable_past_group_names_what_is_missing(member: Running) -> None:

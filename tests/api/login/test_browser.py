@@ -1,4 +1,4 @@
-"""Browser security: the dashboard's cookie and cross-origin requests."""
+"""Browser security: the dashboard's token and cross-origin requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ import pytest_asyncio
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
-from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.cluster import Hello, HelloResult
 from coordinator_sdk.protocol.codec import MSGPACK
 from tests.support.certificates import Authority
@@ -37,7 +36,7 @@ class Page:
     """A page in a browser that has logged in.
 
     Attributes:
-        cookie: What the browser keeps.
+        token: What the page keeps.
         proxy_password: The ``Authorization`` header that a proxy passes on; empty for none.
     """
 
@@ -45,120 +44,69 @@ class Page:
         self.auth_server = auth_server
         self.host = f"127.0.0.1:{auth_server.member.port}"
         self.origin = origin or f"http://{self.host}"
-        self.cookie = ""
+        self.token = ""
         self.proxy_password = ""
 
     async def login(self, password: str = PASSWORD) -> Answer:
-        """Log in, and keep the cookie."""
-        body = {"user": "root", "password": password, "cookie": True}
-        answer = await self.auth_server.member.request(
-            "POST", "/v1/auth/login", body, self.headers(csrf=False)
+        """Log in, and keep the token."""
+        answer = await self.request(
+            "POST", "/v1/auth/login", {"user": "root", "password": password}
         )
-        self.cookie = answer.headers.get("set-cookie", "").partition(";")[0]
+        self.token = answer.json["token"]
         return answer
 
-    def headers(self, *, csrf: bool = True, origin: bool = True) -> list[tuple[str, str]]:
-        """Give what the browser sends along."""
-        found = [("host", self.host)]
-        if self.cookie:
-            found.append(("cookie", f"other=1; {self.cookie}; last=2"))
+    def headers(self) -> list[tuple[str, str]]:
+        """Return what the browser sends along."""
+        found = [("host", self.host), ("origin", self.origin)]
+        if self.token:
+            found.append(("x-coordinator-token", self.token))
         if self.proxy_password:
             found.append(("authorization", self.proxy_password))
-        if origin:
-            found.append(("origin", self.origin))
-        if csrf:
-            found.append(("x-coordinator-csrf", "1"))
         return found
 
-    async def request(self, method: str, target: str, body: Any = b"", **options: bool) -> Answer:
+    async def request(self, method: str, target: str, body: Any = b"") -> Answer:
         """Make a request."""
-        return await self.auth_server.member.request(method, target, body, self.headers(**options))
+        return await self.auth_server.member.request(method, target, body, self.headers())
+
+    async def upgrade(self) -> None:
+        """Open and close a WebSocket."""
+        async with self.auth_server.member.web_socket(greet=False, origin=self.origin):
+            pass
 
 
 @pytest.mark.threat("cross-site-attacks-on-the-dashboard")
-async def test_a_browser_login_sets_a_protected_cookie(auth_server: Guarded) -> None:
-    """A browser login sets a cookie that scripts can't read and other sites can't send."""
+async def test_cookies_are_neither_set_nor_accepted(auth_server: Guarded) -> None:
+    """A browser would send them to every port of the host."""
     page = Page(auth_server)
-    answer = await page.login()
-    assert answer.status == 200
-    assert answer.json["token"] == ""
-    name, *attributes = answer.headers["set-cookie"].split("; ")
-    assert name.startswith("coordinator_session=ey")
-    assert {"HttpOnly", "SameSite=Strict", "Path=/"} < set(attributes)
-    assert "Secure" not in attributes
-    who = (await page.request("GET", "/v1/auth/whoami", csrf=False, origin=False)).json
-    assert (who["user"], who["roles"], who["enabled"]) == ("root", ["root"], True)
-    out = await page.request("POST", "/v1/auth/logout")
-    assert out.status == 204
-    assert out.headers["set-cookie"].startswith("coordinator_session=; ")
-    assert "Max-Age=0" in out.headers["set-cookie"]
+    for answer in (await page.login(), await page.request("POST", "/v1/auth/renew")):
+        assert (answer.status, "set-cookie" in answer.headers) == (200, False)
+    cookie = [("cookie", f"coordinator_session={page.token}")]
+    assert (await auth_server.member.request("GET", "/v1/users", b"", cookie)).status == 401
 
 
-async def test_a_wrong_password_sets_no_cookie(auth_server: Guarded) -> None:
-    """A rejected login sets no cookie."""
-    answer = await Page(auth_server).login("wrong")
-    assert (answer.status, "set-cookie" in answer.headers) == (401, False)
-
-
-@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 @pytest.mark.parametrize("proxy_password", ["", BASIC], ids=["direct", "proxy"])
-async def test_a_change_by_cookie_needs_a_header_and_our_origin(
-    auth_server: Guarded, proxy_password: str
-) -> None:
-    """With a cookie, a change needs the header and the member's own origin; a read does not."""
+async def test_a_page_logs_in_and_out(auth_server: Guarded, proxy_password: str) -> None:
     page = Page(auth_server)
     page.proxy_password = proxy_password
     await page.login()
     assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 200
-    for options in ({"csrf": False}, {"origin": False}, {"csrf": False, "origin": False}):
-        refused = await page.request("PUT", "/v1/kv/a", b"2", **options)
-        assert refused.status == 403, options
-        logged_in = await page.request("POST", "/v1/auth/logout", **options)
-        assert logged_in.status == 403
-    assert (await page.request("GET", "/v1/kv/a", csrf=False, origin=False)).json["value"] == "1"
+    assert (await page.request("POST", "/v1/auth/logout")).status == 204
+    assert (await page.request("PUT", "/v1/kv/a", b"2")).status == 401
 
 
+@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 @pytest.mark.parametrize(
     "origin",
     ["http://evil.example", "null", "http://127.0.0.1:1", "http://127.0.0.1.evil.example", "file:"],
 )
-@pytest.mark.parametrize("proxy_password", ["", BASIC], ids=["direct", "proxy"])
-async def test_cross_origin_use_of_the_cookie_is_rejected(
-    auth_server: Guarded, origin: str, proxy_password: str
-) -> None:
-    """A page of another origin can neither write nor open a WebSocket with the cookie."""
+async def test_a_page_of_another_origin_is_rejected(auth_server: Guarded, origin: str) -> None:
+    """It can neither write nor open a WebSocket."""
     page = Page(auth_server)
-    page.proxy_password = proxy_password
     await page.login()
     page.origin = origin
     assert (await page.request("PUT", "/v1/kv/a", b"3")).status == 403
     with pytest.raises(InvalidStatus) as refused:
-        await upgraded(page, page.headers())
-    assert refused.value.response.status_code == 403
-
-
-async def upgraded(page: Page, headers: list[tuple[str, str]]) -> auth.Identity:
-    """Open a WebSocket as a browser does; gives whom the member takes it for."""
-    answer = {name: text for name, text in headers if name in ("cookie", "authorization")}
-    origin = dict(headers).get("origin")
-    options: dict[str, Any] = {"additional_headers": answer, "origin": origin}
-    async with page.auth_server.member.web_socket(greet=False, **options) as socket:
-        await socket.greet()
-        found: auth.Identity = await socket.call(auth.WhoAmI(), auth.Identity)
-        return found
-
-
-@pytest.mark.parametrize("proxy_password", ["", BASIC], ids=["direct", "proxy"])
-async def test_the_cookie_authenticates_a_same_origin_websocket(
-    auth_server: Guarded, proxy_password: str
-) -> None:
-    """The cookie authenticates the dashboard's WebSocket if its origin is the member's own."""
-    page = Page(auth_server)
-    page.proxy_password = proxy_password
-    await page.login()
-    assert (await upgraded(page, page.headers())).user == "root"
-    with pytest.raises(InvalidStatus) as refused:
-        await upgraded(page, page.headers(origin=False))
+        await page.upgrade()
     assert refused.value.response.status_code == 403
 
 
@@ -169,8 +117,10 @@ async def test_a_proxy_password_admits_nobody(auth_server: Guarded) -> None:
     page.proxy_password = BASIC
     options: dict[str, Any] = {"additional_headers": {"authorization": BASIC}}
     async with auth_server.member.web_socket(greet=False, origin=page.origin, **options) as socket:
-        assert (await socket.call(Hello(), HelloResult)).code == "unauthenticated"
-    for page.cookie in ("", "coordinator_session=wrong"):
+        refusal = await socket.call(Hello(), HelloResult)
+        assert refusal.code == "unauthenticated"
+        assert "Basic" in refusal.message
+    for page.token in ("", "wrong"):
         assert (await page.request("GET", "/v1/users")).status == 401
         assert (await page.request("POST", "/v1/auth/renew")).status in (401, 403)
 
@@ -201,21 +151,6 @@ async def test_a_proxy_password_does_not_unlock_the_proxy_certificate(tmp_path: 
         assert (await greeting({"authorization": BASIC})).code == "unauthenticated"
 
 
-@pytest.mark.medium
-async def test_an_allowed_origin_may_use_tokens_but_not_the_cookie(
-    tmp_path_factory: pytest.TempPathFactory,
-) -> None:
-    """Pages of an allowed origin may use tokens, but not the dashboard's cookie."""
-    folder = tmp_path_factory.mktemp("allowed")
-    async with guarded(folder, allowed_origins=("https://tools.example",)) as auth_server:
-        page = Page(auth_server)
-        await page.login()
-        page.origin = "https://tools.example"
-        assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 403
-        headers = [("origin", page.origin)]
-        assert (await auth_server.request("PUT", "/v1/kv/a", b"1", headers=headers)).status == 200
-
-
 @pytest.mark.threat("cross-site-attacks-on-the-dashboard")
 async def test_a_rebound_host_name_is_refused(auth_server: Guarded) -> None:
     """A foreign name that resolves to this member (DNS rebinding) is rejected, except by probes."""
@@ -225,8 +160,8 @@ async def test_a_rebound_host_name_is_refused(auth_server: Guarded) -> None:
             assert answer.status == 403, (target, host)
 
 
-async def test_a_token_takes_precedence_over_the_cookie(auth_server: Guarded) -> None:
-    """An invalid token is rejected even beside a valid cookie; so is a request with two tokens."""
+async def test_authorization_takes_precedence_over_the_page_header(auth_server: Guarded) -> None:
+    """An invalid token is rejected even beside a valid one; so is a request with two tokens."""
     page = Page(auth_server)
     await page.login()
     headers = [*page.headers(), ("authorization", "Bearer wrong")]
@@ -256,16 +191,11 @@ async def test_an_origin_behind_a_tls_proxy_must_be_allowed(
     page.origin = f"https://{page.host}"
     assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 403
     with pytest.raises(InvalidStatus) as refused:
-        await upgraded(page, page.headers())
+        await page.upgrade()
     assert refused.value.response.status_code == 403
     folder = tmp_path_factory.mktemp("proxied")
-    allowed = ("https://localhost", "https://tools.example")
-    async with guarded(folder, allowed_origins=allowed) as behind:
+    async with guarded(folder, allowed_origins=("https://localhost",)) as behind:
         page = Page(behind, "https://localhost")
         page.host = "localhost"
-        answer = await page.login()
-        assert answer.headers["set-cookie"].endswith("; Secure")
+        await page.login()
         assert (await page.request("PUT", "/v1/kv/a", b"1")).status == 200
-        for other in ("http://tools.example", "https://tools.example"):
-            page.origin = other
-            assert (await page.request("PUT", "/v1/kv/a", b"2")).status == 403

@@ -81,9 +81,6 @@ async def test_a_client_certificate_authenticates_a_user(tmp_path: Path) -> None
         assert (await root.request("PUT", "/v1/kv/a", b"1")).status == 200
         wrong = await root.request("PUT", "/v1/kv/a", b"1", authorization="Bearer wrong")
         assert wrong.status == 401
-        login = {"user": "root", "password": PASSWORD, "cookie": True}
-        answer = await other.request("POST", "/v1/auth/login", login)
-        assert "; Secure" in answer.headers["set-cookie"]
 
         async with web.socket() as inner:
             socket = Socket(inner, MSGPACK)

@@ -29,13 +29,10 @@ HOUR_MS = 3_600_000
 
 
 async def renewed(auth_server: Guarded, token: str) -> str:
-    """Renew a cookie at a member; return the new token, or an empty string if it is refused."""
-    own = f"127.0.0.1:{auth_server.member.port}"
-    page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
-    page.append(("cookie", f"coordinator_session={token}"))
-    answer = await auth_server.member.request("POST", "/v1/auth/renew", b"", page)
+    """Renew a token at a member; return the new one, or an empty string if it is refused."""
+    answer = await auth_server.request("POST", "/v1/auth/renew", token=token)
     assert answer.status in (200, 401)
-    return answer.headers.get("set-cookie", "").partition("=")[2].partition(";")[0]
+    return str(answer.json.get("token", ""))
 
 
 async def accepts(auth_server: Guarded, token: str) -> bool:
@@ -99,7 +96,7 @@ async def test_every_member_and_front_end_refuses_the_token(tmp_path: Path, kind
 
 
 async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> None:
-    """A member that is cut off renews no cookie, and answers a logout with an error although it
+    """A member that is cut off renews no token, and answers a logout with an error although it
     refuses the token itself. Repeated later, the logout reaches the others."""
     async with together(tmp_path, password_cost=COST) as cluster:
         auth_servers = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
@@ -110,9 +107,7 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
         cluster.cut_off(name)
         leader_watch = alone.member.node.cluster.leader_watch
         await until(lambda: leader_watch.is_leaderless)
-        own = f"127.0.0.1:{alone.member.port}"
-        page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
-        page.append(("cookie", f"coordinator_session={token}"))
+        page = [("x-coordinator-token", token)]
         renewal, logout = await asyncio.gather(
             *(
                 alone.member.request("POST", f"/v1/auth/{to}", b"", page)
@@ -120,7 +115,6 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
             )
         )
         assert (renewal.status, logout.status) == (503, 503)
-        assert "Max-Age=0" in logout.headers["set-cookie"]
         cluster.switchboard.heal_all()
         await until(lambda: not leader_watch.is_leaderless)
         assert (await alone.request("GET", "/v1/kv/a", token=token)).status == 401

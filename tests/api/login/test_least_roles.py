@@ -146,12 +146,13 @@ async def _operate_topics(user: Client, root: Client) -> None:
     await user.topics.delete_rule(NAME)
 
 
-@feature("consumers", "consume")
+@feature("consumers", "consume, and [hold messages](consumers.md#retention)")
 async def _consume(user: Client, root: Client) -> None:
     await root.topics.publish(NAME, b"1")
     async with user.topics.consume(NAME, group="g", start="earliest") as consumer:
         async with await anext(consumer) as message:
             assert message.payload == b"1"
+    assert (await root.consumers.get("g")).hold
 
 
 @feature("consumers", "inspect a group")

@@ -134,7 +134,7 @@ async def test_a_websocket_logs_in(auth_server: Guarded) -> None:
 async def test_invalid_logins_before_the_greeting_are_rejected(auth_server: Guarded) -> None:
     """Before the greeting, invalid logins are rejected like any other request."""
     async with auth_server.member.web_socket(greet=False) as socket:
-        for body in (Reauthenticate("x" * 5000), Login("u" * 5000, "p"), Login("ana", "p", True)):
+        for body in (Reauthenticate("x" * 5000), Login("u" * 5000, "p")):
             refused = await socket.call(body)
             assert isinstance(refused, Failure)
             assert refused.code in ("invalid_request", "unauthenticated")

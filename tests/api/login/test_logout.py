@@ -20,8 +20,6 @@ from tests.support.users import KEYS, Guarded, guarded
 
 pytestmark = pytest.mark.medium
 
-_PAGE = ("x-coordinator-csrf", "1")
-
 
 def _other_text(token: str) -> str:
     """Write the same token in another way: the last bits of base64 mean nothing."""
@@ -37,17 +35,10 @@ def _other_text(token: str) -> str:
     raise AssertionError("there is only one way")
 
 
-async def _post(made: Guarded, target: str, cookie: str, *headers: tuple[str, str]) -> Answer:
-    own = ("origin", f"http://127.0.0.1:{made.member.port}")
-    host = ("host", f"127.0.0.1:{made.member.port}")
+async def _renew(made: Guarded, token: str) -> Answer:
     return await made.member.request(
-        "POST", target, b"", [host, own, ("cookie", f"coordinator_session={cookie}"), *headers]
+        "POST", "/v1/auth/renew", b"", [("x-coordinator-token", token)]
     )
-
-
-async def _cookie(made: Guarded, user: str) -> str:
-    answer = await made.login(user, cookie=True)
-    return answer.headers["set-cookie"].partition("=")[2].partition(";")[0]
 
 
 @pytest.mark.parametrize("setting", ["jwt", "simple"])
@@ -93,67 +84,53 @@ async def test_logging_out_ends_streams(tmp_path: Path) -> None:
             assert ended.code == "permission_denied"
 
 
-async def test_a_cross_origin_page_cannot_log_a_user_out(tmp_path: Path) -> None:
-    """A page of another origin can't use the cookie to log a user out."""
-    async with guarded(tmp_path) as made:
-        await made.add_user("ana", KEYS)
-        cookie = await _cookie(made, "ana")
-        assert (await _post(made, "/v1/auth/logout", cookie)).status == 403
-        assert (await _post(made, "/v1/auth/logout", cookie, _PAGE)).status == 204
-        assert (await made.request("GET", "/v1/kv/app/a", token=cookie)).status == 401
-
-
-async def test_a_session_cookie_is_renewed_up_to_a_limit(
+async def test_a_login_is_renewed_up_to_a_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A valid cookie is renewed for its own page, up to some hours after the login; a password
-    change ends it, and only cookies are renewed."""
+    """A token is renewed up to some hours after the login; a password change ends that."""
     async with guarded(tmp_path) as made:
         await made.add_user("ana", KEYS)
-        cookie = await _cookie(made, "ana")
-        assert (await _post(made, "/v1/auth/renew", cookie)).status == 403
-        renewed = await _post(made, "/v1/auth/renew", cookie, _PAGE)
-        assert (renewed.status, renewed.json["token"]) == (200, "")
-        assert "HttpOnly; SameSite=Strict" in renewed.headers["set-cookie"]
-        following = renewed.headers["set-cookie"].partition("=")[2].partition(";")[0]
-        assert following != cookie
+        token = await made.token("ana")
+        renewed = await _renew(made, token)
+        assert renewed.status == 200
+        following = renewed.json["token"]
+        assert following != token
         assert (await made.request("GET", "/v1/kv/app/a", token=following)).status == 404
-        assert (await made.request("POST", "/v1/auth/renew")).status == 403
-        assert (await _post(made, "/v1/auth/renew", "", _PAGE)).status == 401
-        assert (await _post(made, "/v1/auth/renew", "nonsense", _PAGE)).status == 401
+        assert (await _renew(made, "")).status == 401
+        assert (await _renew(made, "nonsense")).status == 401
         with monkeypatch.context() as patch:
             patch.setattr(authentication, "LOGIN_MS_MAX", 0)
-            assert (await _post(made, "/v1/auth/renew", following, _PAGE)).status == 401
+            assert (await _renew(made, following)).status == 401
         body = {"password": "another one"}
         assert (await made.request("PUT", "/v1/users/ana/password", body)).status == 200
-        assert (await _post(made, "/v1/auth/renew", following, _PAGE)).status == 401
+        assert (await _renew(made, following)).status == 401
 
 
-async def test_a_simple_token_cookie_stays_valid_while_used(tmp_path: Path) -> None:
-    """A simple token stays valid while it is used, and so does its cookie."""
+async def test_a_simple_token_stays_valid_while_used(tmp_path: Path) -> None:
+    """A simple token stays valid while it is used, so it is its own successor."""
     async with guarded(tmp_path, auth_token="simple") as made:
-        cookie = await _cookie(made, "root")
-        renewed = await _post(made, "/v1/auth/renew", cookie, _PAGE)
+        token = await made.token("root")
+        renewed = await _renew(made, token)
         assert renewed.status == 200
-        assert f"coordinator_session={cookie};" in renewed.headers["set-cookie"]
+        assert renewed.json["token"] == token
 
 
 @pytest.mark.parametrize("setting", ["jwt,ttl=24h", "simple,ttl=24h"])
 async def test_renewal_ends_twelve_hours_after_the_login(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, setting: str
 ) -> None:
-    """The twelve hours count from the login, however recently the cookie was renewed."""
+    """The twelve hours count from the login, however recently the token was renewed."""
     ahead_ms, now_ms = 0, authentication.now_ms
     monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
     async with guarded(tmp_path, auth_token=setting) as made:
-        cookie = await _cookie(made, "root")
+        token = await made.token("root")
         ahead_ms = 11 * 3_600_000
-        renewed = await _post(made, "/v1/auth/renew", cookie, _PAGE)
+        renewed = await _renew(made, token)
         assert renewed.status == 200
-        cookie = renewed.headers["set-cookie"].partition("=")[2].partition(";")[0]
+        token = renewed.json["token"]
         ahead_ms = 12 * 3_600_000
-        assert (await _post(made, "/v1/auth/renew", cookie, _PAGE)).status == 401
-        assert (await made.request("GET", "/v1/kv/a", token=cookie)).status == 404
+        assert (await _renew(made, token)).status == 401
+        assert (await made.request("GET", "/v1/kv/a", token=token)).status == 404
 
 
 @pytest.mark.parametrize("setting", ["jwt", "simple"])
@@ -171,7 +148,7 @@ async def test_only_the_token_of_a_login_is_renewed(tmp_path: Path, setting: str
         key = (await made.request("POST", "/v1/api-keys", {"user": "ana"})).json["secret"]
         for credential in (outside, key):
             assert (await made.request("GET", "/v1/kv/app/a", token=credential)).status == 404
-            assert (await _post(made, "/v1/auth/renew", credential, _PAGE)).status == 401
+            assert (await _renew(made, credential)).status == 401
 
 
 async def test_an_overlong_token_is_rejected_as_invalid(tmp_path: Path) -> None:

@@ -98,7 +98,7 @@ async def test_separately_restored_members_share_one_life(tmp_path: Path) -> Non
             (tmp_path / life).mkdir(exist_ok=True)
             target = str(tmp_path / life / name)
             await restore_directory(str(tmp_path / "backup.db"), target, DOMAINS, origin)
-        async with together(tmp_path / life, apis()) as cluster:
+        async with together(tmp_path / life, apis(), skip_recovery_wait=True) as cluster:
             nodes = [member.node for member in cluster.members.values()]
             for name in NAMES:
                 async with Client(cluster.url(name)) as client, client.locks.lock("job") as lock:

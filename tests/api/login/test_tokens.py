@@ -12,16 +12,13 @@ import pytest
 
 from coordinator.api import connection as connection_module
 from coordinator.api.connection import Connection
-from coordinator.api.login import authentication
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
 from coordinator_sdk.protocol.frames import Failure, Stream
 from coordinator_sdk.protocol.kv import Put, Watch
 from tests.support.cluster import together
-from tests.support.member import running
 from tests.support.raw_clients import Socket
 from tests.support.users import KEYS, PASSWORD, Guarded, guarded, later
-from tests.support.waiting import until
 
 pytestmark = pytest.mark.medium
 
@@ -120,7 +117,6 @@ async def test_require_auth_ends_expired_streams_when_auth_is_off(
         later(auth_server.member, HOUR_MS)
         connection.expire_token()
         auth_server.member.serving.authenticator._is_required = True
-        monkeypatch.setattr(authentication, "is_this_machine", lambda address: False)
         auth_server.member.node.machine.auth.enabled = False
         list(connection.reauthorize())
         assert not connection.streams
@@ -211,38 +207,3 @@ async def test_every_member_accepts_credentials_of_the_others(
                     who = await member.request("GET", "/v1/auth/whoami", b"", shown)
                     assert (who.status, who.json.get("user")) == (200, "root")
                     assert (await member.request("GET", "/v1/users", b"", shown)).status == 200
-
-
-async def test_require_auth_rejects_remote_clients_until_enabled(
-    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """With `--require-auth`, other machines are refused until authentication is on."""
-    from coordinator.api.login import authentication as edge
-
-    async with running(
-        tmp_path_factory.mktemp("first"), require_auth=True, password_cost=10
-    ) as member:
-        with monkeypatch.context() as patch:
-            patch.setattr(edge, "is_this_machine", lambda address: False)
-            for method, target in (
-                ("GET", "/v1/kv/a"),
-                ("POST", "/v1/auth/init"),
-                ("GET", "/v1/auth/whoami"),
-                ("GET", "/v1/watch?key=a"),
-            ):
-                body = {"password": PASSWORD} if method == "POST" else b""
-                refused = await member.request(method, target, body)
-                assert refused.status == 401, target
-                assert "coordctl auth init" in refused.error["message"]
-            assert (await member.request("GET", "/health")).status == 200
-            with pytest.raises(Exception, match="401"):
-                async with member.web_socket():
-                    pass
-        async with member.web_socket() as early:
-            initialized = await member.request("POST", "/v1/auth/init", {"password": PASSWORD})
-            assert initialized.status == 200
-            await early.call(Login("root", PASSWORD))
-            assert await early.call(auth.AuthDisable()) is None
-            monkeypatch.setattr(edge, "is_this_machine", lambda address: False)
-            member.node.machine.auth.revision += 1
-            await until(lambda: not member.serving.websockets)

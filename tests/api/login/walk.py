@@ -61,7 +61,7 @@ class Walk:
             for method, operation in methods.items()
         ]
 
-    def _request(self, path: str, operation: dict[str, Any]) -> tuple[str, dict[str, Any] | None]:
+    def _request(self, path: str, operation: dict[str, Any]) -> tuple[str, Any]:
         query = list(QUERIES.get(operation["operationId"], ()))
         for one in operation.get("parameters", ()):
             value = PARAMETERS.get(one["name"]) or self._value(one["schema"], one["name"])
@@ -70,7 +70,7 @@ class Walk:
             elif one.get("required"):
                 query.append(f"{one['name']}={value}")
         content = operation.get("requestBody", {}).get("content", {})
-        body = None
+        body: Any = b"x" if content else None
         if "application/json" in content:
             body = OWN.get(operation["operationId"])
             body = body or self._value(content["application/json"]["schema"], "")
@@ -110,8 +110,7 @@ async def asked(auth_server: Guarded, route: tuple[Any, ...], token: str) -> tup
 async def _response_of(
     raw: Raw, method: str, target: str, body: Any, headers: list[tuple[str, str]]
 ) -> tuple[int, str]:
-    payload = body if body is not None else (b"x" if method == "PUT" else b"")
-    answer = await raw.request(method, target, payload, headers)
+    answer = await raw.request(method, target, b"" if body is None else body, headers)
     try:
         return answer.status, answer.error["message"]
     except (KeyError, ValueError, TypeError, InvalidRequest):

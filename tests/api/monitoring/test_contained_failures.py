@@ -17,7 +17,7 @@ from coordinator.domains.topics.consumers.feed import FollowedGroup
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.totals import TopicTally
 from coordinator.node.faults.serving import Cause
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine import machine as machine_module
 from coordinator.testing import EmbeddedMember
 from coordinator.wire import systemkey

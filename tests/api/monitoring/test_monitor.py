@@ -152,7 +152,9 @@ async def test_a_repeated_event_is_merged_with_a_count(server: EmbeddedCoordinat
     """A flapping instance is one event with a count, under a new id each time."""
     async with Client(server.url) as client:
         for _ in range(3):
-            async with client.services.register("flapping", instance="a", port=1):
+            async with client.services.register(
+                "flapping", instance="a", address="127.0.0.1", port=1
+            ):
                 pass
         reported = await event(client, "instance_left", "flapping")
         while reported.count < 3:
@@ -165,7 +167,7 @@ async def test_a_repeated_event_is_merged_with_a_count(server: EmbeddedCoordinat
 async def test_monitoring_history_covers_one_hour(server: EmbeddedCoordinator) -> None:
     """Figures are sampled unprompted and kept for an hour; older events are dropped."""
     async with Client(server.url) as client:
-        async with client.services.register("old", instance="a", port=1):
+        async with client.services.register("old", instance="a", address="127.0.0.1", port=1):
             pass
         await event(client, "instance_left", "old")
         names = ["coordinator_connections", "cluster.writes"]

@@ -11,7 +11,7 @@ from coordinator.domains import apis
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.monitoring import ClusterFindings
 from coordinator_sdk.protocol.sessions import SessionOpen
-from coordinator_sdk.protocol.topics import TopicPublish
+from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
 from tests.api.people import ask
 from tests.support.member import running
 from tests.support.waiting import poll
@@ -25,6 +25,7 @@ async def test_the_finding_and_the_metrics_name_the_largest_parts(tmp_path: Path
     async with running(tmp_path, domains=apis(), quota_backend_bytes=QUOTA) as member:
         await member.node.execute(SessionOpen(60_000, 1, metadata={"m": "x" * 4000}))
         await member.node.execute(Put(b"key", b"x" * 100_000))
+        await member.node.execute(TopicCreate("shop", "orders", Retention()))
         for _ in range(2):
             await member.node.execute(TopicPublish("shop", "orders", b"x" * (QUOTA // 2)))
         parts = space.space_parts(member.node.machine)[:3]

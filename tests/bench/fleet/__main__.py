@@ -20,9 +20,11 @@ from tests.bench.fleet.comparisons import against_consul
 from tests.bench.fleet.failure import killed_leader
 from tests.bench.fleet.pages import parts_of
 from tests.bench.fleet.scale import scale
+from tests.bench.key_exchange import group_within_python, name_of
 from tests.bench.measure import machine_facts
 from tests.bench.peers.servers import consul_program
 from tests.bench.report import ROOT, replaced
+from tests.support import production
 
 RESULTS = ROOT / "bench-results"
 PARTS = ("scale", "consul", "failure")
@@ -81,12 +83,13 @@ def main(argv: list[str]) -> int:
         parser.error(f"consul is missing: run `sh tools/bench_peers.sh {arguments.peers}`")
     RESULTS.mkdir(exist_ok=True)
     missed = []
+    key_exchange = name_of(group_within_python(production.server_context()))
     for part in parts:
         began = time.time()
         with tempfile.TemporaryDirectory(dir=RESULTS, prefix="run-") as scratch:
             result = {
                 "taken_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(began)),
-                "machine": machine_facts(Path(scratch)),
+                "machine": machine_facts(Path(scratch)) | {"key_exchange": key_exchange},
                 **asyncio.run(measure(part, Path(scratch), arguments)),
                 "seconds": round(time.time() - began, 1),
             }

@@ -8,6 +8,7 @@ from typing import Any
 
 from tests.bench.fleet.discovery import CALLERS, ROUNDS
 from tests.bench.fleet.failure import AFTERMATH_SECONDS
+from tests.bench.key_exchange import described
 from tests.bench.report import ROOT, number
 
 SIZING = ROOT / "docs" / "howto" / "sizing.md"
@@ -26,7 +27,7 @@ def _conditions(result: Result) -> list[str]:
         f"All fleet figures on this page were measured on {result['taken_at'][:10]}, with servers "
         f"and clients sharing {machine['cores']} cores of {machine['cpu']} ({machine['python']})."
     )
-    return ["", text]
+    return ["", text + described(machine)]
 
 
 def _part(name: str, *lines: str) -> str:

@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 
 from coordinator.domains.topics import model
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client
 from coordinator_sdk.ops import put
 from coordinator_sdk.protocol.kv import Range

@@ -19,11 +19,12 @@ import coordinator
 from tests.bench.measure import disk_sync, machine_facts
 from tests.bench.peers import report
 from tests.bench.peers.history import RECORDED, History
-from tests.bench.peers.plan import COMPARED, PUBLISHED, TABLES, ZONES
+from tests.bench.peers.plan import COMPARED, DEFAULT_CLIENTS, PUBLISHED, TABLES, ZONES
 from tests.bench.peers.results import Run, read_goals
 from tests.bench.peers.rounds import batches, measure
 from tests.bench.peers.servers import FOLDER, OURS, PEERS, Pool
 from tests.bench.report import ROOT, tested_commit
+from tests.support import zones
 
 RESULTS = ROOT / "bench-results"
 ROUNDS = 3
@@ -31,7 +32,10 @@ SECONDS = 2.0
 
 
 def measurable(names: list[str]) -> list[str]:
-    """Return the rows whose load generator is installed, and report the others once."""
+    """Return the rows that this machine can measure, and report the others once."""
+    if (skipped := [name for name in names if name in DEFAULT_CLIENTS]) and not zones.is_possible():
+        print(f"{zones.NEEDS}; skipping {', '.join(skipped)}")
+        names = [name for name in names if name not in skipped]
     skipped = [name for name in names if COMPARED[name].client == "native"]
     if not skipped or shutil.which("h2load"):
         return names
@@ -81,7 +85,7 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(COMPARED))
     parser.add_argument("--details", action="store_true", help="select the rows not on that page")
     parser.add_argument("--tables", nargs="+", choices=TABLES, default=[], help="of that page")
-    parser.add_argument("--zones", action="store_true", help="name all rows across zones")
+    parser.add_argument("--zones", action="store_true", help="name the rows at one member")
     parser.add_argument("--record", action="store_true", help="record what would be a trial")
     parser.add_argument("--check", action="store_true", help="exit 1 if a row misses its goal")
     parser.add_argument("--json", type=Path, default=RESULTS / "peers.json", help="for a trial")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from statistics import median
 
-from tests.bench.peers.plan import LIMIT
+from tests.bench.key_exchange import name_of
+from tests.bench.peers.plan import LIMIT, TITLES
 from tests.bench.peers.results import Run
 from tests.bench.peers.summary import listed
 
@@ -40,6 +41,18 @@ def _others_percent(run: Run) -> float:
     return median(percents or [0])
 
 
+def _key_exchanges(runs: list[Run]) -> list[str]:
+    used = [
+        f"{name_of(one['tls_group'])} for {TITLES[contestant]}"
+        for run in runs
+        for row in run.rows.values()
+        for contestant, rounds in row.items()
+        for one in rounds
+        if "tls_group" in one
+    ]
+    return [f"The key exchange of the TLS clients was {listed(used)}."] if used else []
+
+
 def conditions(tables: Mapping[str, list[Run]]) -> str:
     """Describe the runs of some tables in a paragraph, which names a table only if it differs."""
     tables = {name: runs for name, runs in tables.items() if runs}
@@ -64,6 +77,7 @@ def conditions(tables: Mapping[str, list[Run]]) -> str:
         f"A small write with `fdatasync` took {sync_ms} ms, "
         f"and other programs typically used at most {others:.0f}% of one core."
     )
+    sentences += _key_exchanges(runs)
     if others > BUSY_PERCENT:
         sentences.append(BUSY_WARNING)
     sentences += [f"The run of `{run.commit}` differed. {run.note}" for run in runs if run.note]

@@ -34,12 +34,13 @@ class Placement:
 
     Attributes:
         round_trip_ms: The delay between any two members.
-        at_leader: Whether the clients use the leader or a follower.
+        at_leader: Whether the clients use the leader or a follower. With None, they are given all
+            members and run in each zone in turn, with the same delay to the other zones.
         commits: How many consecutive commits the operation needs; 0 for a read.
     """
 
     round_trip_ms: int
-    at_leader: bool
+    at_leader: bool | None
     commits: int
 
 
@@ -77,6 +78,11 @@ class Compared:
         return self.figure.endswith("_ms")
 
     @property
+    def has_default_clients(self) -> bool:
+        """Whether the clients choose among all members, which needs real network delay."""
+        return self.placement is not None and self.placement.at_leader is None
+
+    @property
     def work(self) -> Compared:
         """The row without its presentation; equal for rows that are measured together."""
         return replace(self, title="", figure="", unit="", failed="")
@@ -105,6 +111,26 @@ SYNCED = ("etcd", "redis", "zookeeper")
 POLLING = (*SYNCED, "redis/impatient")
 SEMAPHORES = ("redis/list", "redis/sorted", "zookeeper")
 
+CALLS = (
+    ("lock", "lock and unlock", 2),
+    ("handover", "lock hand-over", 1),
+    ("register", "registration until a watcher sees it", 1),
+    ("discover", "linearizable discovery", 0),
+    ("publish", "publish until delivery", 1),
+)
+"""The workload, title and number of commits of each row across zones."""
+DEFAULT_CLIENTS = {
+    f"{workload}_default": Compared(
+        title,
+        "mean_ms",  # A median would hide the calls that travel farther than most.
+        "ms",
+        ("etcd",),
+        workload,
+        members=3,
+        placement=Placement(NEAR_MS, None, commits),
+    )
+    for workload, title, commits in CALLS
+}
 ZONES = {
     f"{workload}_{round_trip_ms}ms_{role}": Compared(
         f"{title}, at {member}" + f"; {FAR_MS} ms apart" * (round_trip_ms == FAR_MS),
@@ -116,13 +142,7 @@ ZONES = {
         placement=Placement(round_trip_ms, role == "leader", commits),
     )
     for round_trip_ms in (NEAR_MS, FAR_MS)
-    for workload, title, commits in (
-        ("lock", "lock and unlock", 2),
-        ("handover", "lock hand-over", 1),
-        ("register", "registration until a watcher sees it", 1),
-        ("discover", "linearizable discovery", 0),
-        ("publish", "publish until delivery", 1),
-    )
+    for workload, title, commits in CALLS
     for role, member in (("leader", "the leader"), ("follower", "a follower"))
 }
 ON_ONE: dict[str, Compared] = {
@@ -274,10 +294,10 @@ FAILOVER = {
         ("new_client", "gap in writes when the leader freezes, without a standby"),
     )
 }
-COMPARED = ZONES | FAILOVER | NATIVE | REDIS | ON_ONE | ON_THREE | FAIRNESS
+COMPARED = DEFAULT_CLIENTS | ZONES | FAILOVER | NATIVE | REDIS | ON_ONE | ON_THREE | FAIRNESS
 
 TABLES = {
-    "zones": [name for name in ZONES if f"_{NEAR_MS}ms_" in name],
+    "zones": list(DEFAULT_CLIENTS),
     "failover": list(FAILOVER),
     "servers": ["discovery_c50", "grpc_put_1x1", "grpc_put_10x10", "grpc_get_10x10"],
     "clients": list(REDIS),

@@ -11,12 +11,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from statistics import median
 
+from tests.bench.key_exchange import name_of
 from tests.bench.peers.conditions import conditions
 from tests.bench.peers.history import History
 from tests.bench.peers.plan import COMPARED, LIMIT, PUBLISHED, TABLES, TITLES
 from tests.bench.peers.results import Goals, missed, read_goals
 from tests.bench.peers.servers import OURS
-from tests.bench.peers.summary import CLEAR_SPEED, HEADLINE, summary
+from tests.bench.peers.summary import HEADLINE, listed, summary
 from tests.bench.report import ROOT, number, replaced
 from tests.bench.verdicts import RULE, Verdict
 
@@ -94,13 +95,7 @@ def headline(history: History) -> str:
     """The README's summary and table."""
     verdicts = {name: history.verdict(name, COMPARED[name].against[0]) for name in PUBLISHED}
     against_nats = subscriber_verdicts(PAGE.read_text(encoding="utf-8"))
-    close = {
-        name
-        for name in TABLES["zones"]
-        for run in history.of(name, "etcd").values()
-        if run.speedup(name, "etcd") < CLEAR_SPEED
-    }
-    sentences = summary(verdicts, against_nats, close)
+    sentences = summary(verdicts, against_nats)
     return f"{sentences}\n\n{comparison(history, HEADLINE, brief=True)}"
 
 
@@ -126,7 +121,10 @@ def _detail(history: History, name: str, contestant: str) -> list[str]:
         ratios = ", ".join(number(run.ratio(name, contestant)) for run in runs.values())
         result = "–" if contestant == LIMIT else history.verdict(name, contestant)
     commits = dict.fromkeys(f"`{run.commit}`" for run in runs.values())
-    source = [versioned(history, name, contestant), ", ".join(commits) or "–"]
+    system = versioned(history, name, contestant)
+    if groups := history.values(name, contestant, "tls_group"):
+        system += f", TLS with {listed(map(name_of, groups))}"
+    source = [system, ", ".join(commits) or "–"]
     return [*source, figure(history, name, contestant), costs, ratios, result]
 
 

@@ -8,17 +8,22 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterable
+from contextlib import nullcontext
 from functools import partial
+from pathlib import Path
+from statistics import fmean
 
 from tests.bench.measure import Figures, Idleness
 from tests.bench.meter import children_seconds
+from tests.bench.peers.clients.zoned import ENDPOINTS
 from tests.bench.peers.limit import measure_limit
-from tests.bench.peers.plan import COMPARED, LIMIT, Compared
+from tests.bench.peers.plan import COMPARED, LIMIT, NEAR_MS, Compared
 from tests.bench.peers.servers import OURS, PEERS, SLOW_TO_START, Ours, PeerProcesses, Pool
 from tests.bench.peers.zones import COORDINATOR, Zones
 from tests.bench.report import ROOT
 from tests.bench.server import ServerBroken
 from tests.support import production
+from tests.support.zones import HOSTS, in_zone, zones
 
 CLIENT_SECONDS_MAX = 90
 OWN_CLIENTS = (OURS, "zoned_ours", "native", "failover")
@@ -35,15 +40,17 @@ def members_for(system: str, compared: Compared, pool: Pool) -> PeerProcesses | 
     if not placement:
         return pool.members(system, compared.members)
     delay = placement.round_trip_ms
-    zones = pool.running(system, f"{delay} ms", partial(Zones, program, delay))
-    zones.place_client(at_leader=placement.at_leader)
-    return zones
+    start = partial(Zones, program, delay, in_zones=compared.has_default_clients)
+    members = pool.running(system, f"{delay} ms", start)
+    if placement.at_leader is not None:
+        members.place_client(at_leader=placement.at_leader)
+    return members
 
 
 def measure_once(
     contestant: str, compared: Compared, pool: Pool, arguments: argparse.Namespace
 ) -> Figures:
-    """Run one client process, and return its figures.
+    """Return the figures of one client process, or their mean over one process in each zone.
 
     Raises:
         RuntimeError: The client failed.
@@ -51,13 +58,34 @@ def measure_once(
     if compared.placement and contestant == LIMIT:
         return measure_limit(compared.placement, pool.scratch)
     members = members_for(contestant.partition("/")[0], compared, pool)
-    access = production.environment() if compared.placement else {}
+    run = partial(_run_client, contestant, compared, members, arguments.folder)
+    if not compared.has_default_clients:
+        return run(members.port, arguments.seconds, {})
+    endpoints = ",".join(f"{host}:{port}" for host, port in zip(HOSTS, members.pids, strict=True))
+    by_zone = []
+    for zone, port in enumerate(members.pids):
+        with in_zone(zone):
+            by_zone.append(run(port, arguments.seconds / len(HOSTS), {ENDPOINTS: endpoints}))
+    means = {key: fmean(one[key] for one in by_zone) for key in by_zone[0]}
+    return {key: mean for key, mean in means.items() if key not in ("p50_ms", "p99_ms")}
+
+
+def _run_client(
+    contestant: str,
+    compared: Compared,
+    members: PeerProcesses | Ours,
+    folder: Path,
+    first_port: int,
+    seconds: float,
+    variables: dict[str, str],
+) -> Figures:
+    access = production.environment() | variables if compared.placement else {}
     if compared.client == "failover":
         access = {"COORDINATOR_CACERT": production.certificate("ca")}
     module, workload = compared.program(contestant)
-    python = sys.executable if module in OWN_CLIENTS else arguments.folder / "clients/bin/python"
+    python = sys.executable if module in OWN_CLIENTS else folder / "clients/bin/python"
     command = [str(python), "-m", f"tests.bench.peers.clients.{module}", workload]
-    command += [str(members.port), str(arguments.seconds)]
+    command += [str(first_port), str(seconds)]
     command += [f"{port}:{pid}" for port, pid in members.pids.items()]
     idleness, before = Idleness(), members.cpu_seconds() + children_seconds()
     ran = subprocess.run(
@@ -82,7 +110,7 @@ def batches(names: Iterable[str]) -> list[list[str]]:
     for name in names:
         row = COMPARED[name]
         shared = row.placement.round_trip_ms if row.placement else row.work
-        grouped.setdefault(shared, []).append(name)
+        grouped.setdefault((shared, row.has_default_clients), []).append(name)
     return list(grouped.values())
 
 
@@ -90,6 +118,13 @@ def measure(
     batch: list[str], pool: Pool, arguments: argparse.Namespace
 ) -> dict[str, dict[str, list[Figures]]]:
     """Return the figures of each round, by row and contestant; one that fails is left out."""
+    with zones(NEAR_MS) if COMPARED[batch[0]].has_default_clients else nullcontext():
+        return _measure_rounds(batch, pool, arguments)
+
+
+def _measure_rounds(
+    batch: list[str], pool: Pool, arguments: argparse.Namespace
+) -> dict[str, dict[str, list[Figures]]]:
     missing = {system for system, program in pool.programs.items() if program.missing}
     measured: dict[Compared, dict[str, list[Figures]]] = {
         row.work: {one: [] for one in (OURS, *row.against) if one.partition("/")[0] not in missing}

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from tests.bench.peers.plan import COMPARED, NEAR_MS, TITLES
+from tests.bench.peers.plan import COMPARED, TITLES
 from tests.bench.verdicts import Verdict
 
 CALLS = {
-    "lock": "uncontended locks",
-    "handover": "lock hand-overs",
-    "register": "registration",
-    "discover": "discovery",
-    "publish": "publishing",
+    "lock_default": "uncontended locks",
+    "handover_default": "lock hand-overs",
+    "register_default": "registration",
+    "discover_default": "discovery",
+    "publish_default": "publishing",
 }
-"""The workloads that have one row at the leader and one at a follower."""
 FAILURES = {
     "failover_killed": "a killed leader",
     "failover_frozen": "a frozen leader",
@@ -32,13 +31,8 @@ OTHERS = {
 }
 SUBSCRIBERS = {"latency": "subscriber latency", "CPU": "server CPU use"}
 """The subjects of the comparison with NATS, by a word in the labels of its rows."""
-HEADLINE = [
-    *(f"{call}_{NEAR_MS}ms_follower" for call in CALLS if call != "register"),
-    *FAILURES,
-]
+HEADLINE = [*CALLS, *FAILURES]
 """The rows of the README."""
-CLEAR_SPEED = 1.25
-"""The README claims a win only for followers if the speed at the leader is below this."""
 UNCONFIRMED = "A second run has not yet confirmed all comparisons with other systems."
 
 
@@ -53,10 +47,6 @@ def _series(subjects: list[str]) -> str:
     return listed(subjects, ", and " if len(subjects) > 2 else " and ")
 
 
-def _calls(rows: Collection[str], role: str) -> list[str]:
-    return [words for call, words in CALLS.items() if f"{call}_{NEAR_MS}ms_{role}" in rows]
-
-
 def _recovery(rows: Collection[str]) -> list[str]:
     failures = [words for name, words in FAILURES.items() if name in rows]
     if {"failover_frozen", "failover_follower"}.issubset(rows):
@@ -65,23 +55,13 @@ def _recovery(rows: Collection[str]) -> list[str]:
 
 
 def _subjects(rows: set[str]) -> list[str]:
-    """Describe the rows of followers and failures, and say if the leader's row is not included."""
-    at_leader = _calls(rows, "leader")
-    calls = [
-        call if call in at_leader else f"{call} at a follower" for call in _calls(rows, "follower")
-    ]
-    return calls + _recovery(rows)
+    """Describe the rows of the README that are among these."""
+    return [words for name, words in CALLS.items() if name in rows] + _recovery(rows)
 
 
 def _losses(lost: set[str]) -> dict[str, list[str]]:
     """Describe the lost rows, by the system that won them."""
-    at_leader, at_follower = _calls(lost, "leader"), _calls(lost, "follower")
-    anywhere = [call for call in at_leader if call in at_follower]
-    losses = {"etcd": anywhere.copy()}
-    for member, calls in (("the leader", at_leader), ("a follower", at_follower)):
-        if only_here := [call for call in calls if call not in anywhere]:
-            losses["etcd"].append(f"{listed(only_here)} at {member}")
-    losses["etcd"] += _recovery(lost)
+    losses = {"etcd": _subjects(lost)}
     for name, words in OTHERS.items():
         if name in lost:
             system = COMPARED[name].against[0].partition("/")[0]
@@ -89,19 +69,11 @@ def _losses(lost: set[str]) -> dict[str, list[str]]:
     return {system: subjects for system, subjects in losses.items() if subjects}
 
 
-def summary(
-    verdicts: Mapping[str, Verdict],
-    against_nats: Mapping[str, Verdict],
-    close: Collection[str] = (),
-) -> str:
-    """Summarize the verdicts of the published rows, and those of the subscribers' table.
-
-    ``close`` names the rows in which some run had a speed below `CLEAR_SPEED`.
-    """
+def summary(verdicts: Mapping[str, Verdict], against_nats: Mapping[str, Verdict]) -> str:
+    """Summarize the verdicts of the published rows, and those of the subscribers' table."""
     if Verdict.UNCONFIRMED in (*verdicts.values(), *against_nats.values()):
         return UNCONFIRMED
-    won = {name for name, one in verdicts.items() if one is Verdict.WIN}
-    wins = _subjects(won - {name for name in close if name.endswith("_leader")})
+    wins = _subjects({name for name, one in verdicts.items() if one is Verdict.WIN})
     ties = _subjects({name for name, one in verdicts.items() if one is Verdict.TIE})
     losses = _losses({name for name, one in verdicts.items() if one is Verdict.LOSS})
     labels = " ".join(label for label, one in against_nats.items() if one is Verdict.LOSS)

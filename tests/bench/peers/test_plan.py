@@ -201,6 +201,7 @@ def test_trials_are_not_recorded() -> None:
 
 
 def test_rows_that_need_h2load_are_skipped_without_it(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(running.zones, "is_possible", lambda: True)
     monkeypatch.setenv("PATH", str(tmp_path))
     names = list(COMPARED)
     assert running.measurable(names) == [

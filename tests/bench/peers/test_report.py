@@ -78,7 +78,7 @@ def test_a_table_shows_ranges_speeds_and_verdicts() -> None:
 
 def test_no_table_mixes_machines() -> None:
     """A published table loses the other machine's rows, and the details are split."""
-    old = run_of(dict.fromkeys(("lock_2ms_follower", "failover_frozen", "grpc_put_1x1"), 50))
+    old = run_of(dict.fromkeys(("lock_default", "failover_frozen", "grpc_put_1x1"), 50))
     new = run_of({"failover_killed": 50})
     assert history_of(old, new).runs[1].rows == old.rows
     new.machine = MACHINE | {"cpu": "another"}
@@ -102,6 +102,18 @@ def test_the_conditions_state_each_fact_once() -> None:
     facts = ["zones", "abc", first.taken_at, "servers", "def", second.taken_at, first.platform]
     assert all(text.count(fact) == 1 for fact in (*facts, BUSY_WARNING))
     assert sorted(facts, key=text.index) == facts
+
+
+def test_the_key_exchange_appears_with_a_tls_figure() -> None:
+    """Each system has its own, and none is claimed for a run that did not record it."""
+    run = run_of({"lock_default": 50})
+    assert "TLS" not in report.details(history_of(run), {})
+    for system, group in ((OURS, 24), ("etcd", 29)):
+        run.rows["lock_default"][system][0]["tls_group"] = group
+    caption, table = report.details(history_of(run), {}).split("\n\n")[:2]
+    for name, line in zip(("P-384", "X25519"), table.splitlines()[2:], strict=True):
+        assert name in line
+        assert name in caption
 
 
 def test_failed_calls_appear_beside_each_gap() -> None:
@@ -128,22 +140,18 @@ def test_the_summary_omits_no_loss(others: Verdict) -> None:
 
 
 def test_the_summary_claims_only_confirmed_wins() -> None:
-    """A win at a follower is qualified unless it holds at the leader too."""
-    won = {"discover_2ms_follower": Verdict.WIN}
-    assert summary.CALLS["discover"] in summary.summary(won, {})
-    assert "follower" in summary.summary(won, {})
-    everywhere = won | {"discover_2ms_leader": Verdict.WIN}
-    assert "follower" not in summary.summary(everywhere, {})
-    assert "follower" in summary.summary(everywhere, {}, close={"discover_2ms_leader"})
+    """One unconfirmed row suspends all claims."""
+    won = {"discover_default": Verdict.WIN}
+    assert summary.CALLS["discover_default"] in summary.summary(won, {})
     assert summary.summary(won | {"pubsub_redis": Verdict.UNCONFIRMED}, {}) == summary.UNCONFIRMED
 
 
 def test_the_summary_separates_wins_ties_and_losses() -> None:
     """Each workload appears only in the sentence for its verdict."""
-    verdicts = TIES | {"discover_2ms_follower": Verdict.WIN, "lock_2ms_follower": Verdict.LOSS}
+    verdicts = TIES | {"discover_default": Verdict.WIN, "lock_default": Verdict.LOSS}
     sentences = summary.summary(verdicts, {}).splitlines()
     for call, expected in zip(("discover", "register", "lock"), sentences, strict=True):
-        assert [one for one in sentences if summary.CALLS[call] in one] == [expected]
+        assert [one for one in sentences if summary.CALLS[f"{call}_default"] in one] == [expected]
 
 
 def test_the_verdicts_against_nats_are_found() -> None:

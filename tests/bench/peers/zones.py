@@ -14,8 +14,9 @@ from coordinator_sdk.trust import dialling_context
 from tests.bench.peers.relay import HOST, Relay
 from tests.bench.peers.servers import START_SECONDS, PeerProcesses, Program
 from tests.support import production
-from tests.support.member_flags import member_flags
+from tests.support.member_flags import peer_flags
 from tests.support.production import PASSWORD, USER, certificate
+from tests.support.zones import ANY_HOST, HOSTS
 
 MEMBERS = 3
 COORDINATOR = Program((sys.executable, "-m", "coordinator", "serve"), {}, None)
@@ -31,8 +32,8 @@ ETCD_SETUP: tuple[tuple[str, dict[str, Any]], ...] = (
 )
 
 
-def _url(port: int) -> str:
-    return f"https://{HOST}:{port}"
+def _url(port: int, host: str = HOST) -> str:
+    return f"https://{host}:{port}"
 
 
 def post(port: int, path: str, body: dict[str, Any], token: str = "", ca: str = "") -> Any:
@@ -48,10 +49,19 @@ def post(port: int, path: str, body: dict[str, Any], token: str = "", ca: str = 
 
 
 class Zones(PeerProcesses):
-    """A running cluster whose members reach each other through a relay, unless the delay is 0."""
+    """A running cluster whose members reach each other through a relay, unless the delay is 0.
+
+    With ``in_zones``, it runs within `tests.support.zones`, and each member has one zone's address.
+    """
 
     def __init__(
-        self, program: Program, round_trip_ms: int, directory: Path, *, login: bool = True
+        self,
+        program: Program,
+        round_trip_ms: int,
+        directory: Path,
+        *,
+        login: bool = True,
+        in_zones: bool = False,
     ) -> None:
         ports = [free_port() for _ in range(MEMBERS)]
         peers = [free_port() for _ in range(MEMBERS)]
@@ -61,14 +71,18 @@ class Zones(PeerProcesses):
         peer_urls = {f"m{n}": _url(port) for n, port in enumerate(advertised)}
         # Logins precede the measurement, so a cheap hash only shortens the run.
         cost = f"--password-cost={production.PASSWORD_COST}"
+        hosts, listening = (HOSTS, ANY_HOST) if in_zones else ([HOST] * MEMBERS, HOST)
+        ours = (cost, "--insecure-open") if in_zones else (cost,)  # It is open until the login.
         commands = [
             (
-                *member_flags(name, _url(port), peer_urls, listen_peer_url=_url(peer)),
+                *("--listen-client-urls", _url(port, listening)),
+                *("--advertise-client-urls", _url(port, host)),
+                *peer_flags(name, peer_urls, listen_peer_url=_url(peer)),
                 *production.tls_flags(),
                 *("--data-dir", str(directory / name), "--log-level", "error"),
-                cost if program is COORDINATOR else "--bcrypt-cost=4",
+                *(ours if program is COORDINATOR else ["--bcrypt-cost=4"]),
             )
-            for name, port, peer in zip(peer_urls, ports, peers, strict=True)
+            for name, host, port, peer in zip(peer_urls, hosts, ports, peers, strict=True)
         ]
         super().__init__(program, commands, ports)
         self.start(self._is_complete)

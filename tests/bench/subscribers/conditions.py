@@ -9,8 +9,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from tests.bench.key_exchange import group_within_python, name_of
 from tests.bench.measure import machine_facts
 from tests.bench.subscribers.scenarios import Result
+from tests.support import production
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
@@ -23,6 +25,7 @@ def this_machine(directory: Path) -> dict[str, Any]:
         "id": hashlib.sha256(identity.encode()).hexdigest()[:8],
         "python_build": sys.version,
         "openssl": ssl.OPENSSL_VERSION,
+        "key_exchange": name_of(group_within_python(production.server_context())),
     }
 
 

@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from tests.bench.key_exchange import described
 from tests.bench.report import ROOT, number
 from tests.bench.subscribers.conditions import comparable
 from tests.bench.subscribers.holder import LOCKS
@@ -113,7 +114,7 @@ def _conditions(ours: list[Result], nats: list[Result]) -> str:
     text = (
         f"The following figures are from commit `{last['commit']}`, measured on "
         f"{last['taken_at'][:10]} with servers and clients sharing {machine}."
-    )
+    ) + described(last["machine"])
     if any(one["others_percent"] >= BUSY_PERCENT for run in ours + nats for one in _windows(run)):
         return f"{text} {BUSY_WARNING}"
     return text

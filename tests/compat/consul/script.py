@@ -149,7 +149,7 @@ BLOCKING = [
         "GET health/service/orders?index={index}&wait=50ms",
         "GET health/service/orders?index=0&wait=10m",
         "GET health/service/orders?index=1&wait=10m",
-        "GET health/service/orders?index=999999999&wait=50ms",
+        "GET health/service/orders?index=4503599627370496&wait=50ms",
     ),
     Step(
         "GET health/service/orders?index={index}&wait=120000ms",

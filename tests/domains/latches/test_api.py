@@ -74,11 +74,13 @@ async def test_an_invalid_request_is_rejected_before_the_log(
 @pytest.mark.medium
 @pytest.mark.process
 async def test_waiters_are_released_by_the_last_arrival(client: Client) -> None:
-    """A wait returns with the last arrival, and at once afterwards; each process counts once."""
+    """A wait returns with the last arrival, and at once afterwards; each party counts once."""
     latch = client.groups.latch("warm", 3)
     waiting = [asyncio.create_task(latch.wait()) for _ in range(3)]
-    assert (await latch.arrive()).arrived == 1
-    assert (await latch.arrive()).arrived == 1
+    with pytest.raises(InvalidRequest):  # A restarted process would count twice.
+        await latch.arrive()
+    assert (await latch.arrive("a")).arrived == 1
+    assert (await latch.arrive("a")).arrived == 1
     await latch.arrive("b")
     with pytest.raises(AcquireTimeout, match="not all 3 parties arrived within 0.01 s"):
         await latch.wait(timeout=0.01)
@@ -114,6 +116,8 @@ def test_coordctl_and_the_sync_client_support_latches(server: CoordinatorProcess
             assert "missing: web" in ctl.ok("latch", "show", "ready")
             late = ctl.run("latch", "wait", "ready", "db,web", "--timeout", "10ms")
             assert "`coordctl latch show ready` lists the arrivals" in late.stderr
+            for _ in range(2):  # The party is the host.
+                assert "1 of 2" in ctl.ok("latch", "arrive", "unnamed", "2")
             output = ctl.ok("latch", "arrive", "ready", "db,web", "web")
             assert output == "ready: 2 of 2 have arrived\n"
             latch.wait()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.domains.limits.budgets import BUDGETS, due_key
-from coordinator.domains.limits.commands import DOMAIN, LimitRefill
+from coordinator.domains.limits.budgets import BUDGETS, LimitRefill, due_key
+from coordinator.domains.limits.commands import DOMAIN
 from coordinator.domains.limits.model import VIEW
 from coordinator_sdk.errors import LimitDiffers, NotHeld
 from coordinator_sdk.protocol.limits import (

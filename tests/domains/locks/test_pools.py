@@ -15,6 +15,7 @@ import anyio.to_thread
 import greenlet  # type: ignore[import-untyped]
 import httpx
 import pytest
+import trio
 from asgiref.sync import async_to_sync, sync_to_async
 from fastapi import Depends, FastAPI
 
@@ -219,6 +220,12 @@ def run_in_asgiref(calls: list[Callable[[], object]]) -> None:
     async_to_sync(serve)()
 
 
+def run_in_trio(calls: list[Callable[[], object]]) -> None:
+    """Run calls in Trio's pool, which reuses an idle thread."""
+    for call in calls:
+        trio.run(trio.to_thread.run_sync, call)
+
+
 def run_in_greenlets(calls: list[Callable[[], object]]) -> None:
     """Run each call in a greenlet of the main thread."""
     for call in calls:
@@ -226,8 +233,8 @@ def run_in_greenlets(calls: list[Callable[[], object]]) -> None:
 
 
 @pytest.mark.parametrize("how", ["generator", "with", "acquire", "function", "stack"])
-@pytest.mark.parametrize("run", [run_in_own_pool, run_in_asgiref, run_in_greenlets])
-def test_calls_of_any_pool_are_separate_holders(
+@pytest.mark.parametrize("run", [run_in_asgiref, run_in_trio, run_in_greenlets])
+def test_calls_of_other_libraries_are_separate_holders(
     blocking: sync.Client, run: Callable[[list[Callable[[], object]]], None], how: str
 ) -> None:
     """The second call finds the lock taken, although it runs in the thread of the first."""
@@ -255,7 +262,8 @@ def test_calls_of_any_pool_are_separate_holders(
     assert (first.held, second.held) == (True, False)
 
 
-def test_one_piece_of_code_reenters_in_any_thread(blocking: sync.Client) -> None:
+@pytest.mark.parametrize("run", [run_in_own_pool, run_in_asgiref, run_in_trio, run_in_greenlets])
+def test_one_piece_of_code_reenters_in_any_thread(blocking: sync.Client, run) -> None:
     """Helpers, loops, decorators and generators are not mistaken for the calls of a pool."""
 
     def lock() -> sync.Lock:
@@ -263,6 +271,11 @@ def test_one_piece_of_code_reenters_in_any_thread(blocking: sync.Client) -> None
 
     def begin() -> sync.Lock:
         return lock().acquire()
+
+    @contextmanager
+    def locked() -> Iterator[None]:
+        with lock():
+            yield
 
     @lock()
     def recurse(depth: int) -> None:
@@ -283,6 +296,11 @@ def test_one_piece_of_code_reenters_in_any_thread(blocking: sync.Client) -> None
         with ExitStack() as stack:
             for _ in range(2):
                 stack.enter_context(lock())
+        with ExitStack() as stack:
+            for _ in range(2):
+                stack.enter_context(locked())
+        for level in [begin() for _ in range(2)][::-1]:
+            level.release()
         for _ in range(2):
             outer.acquire()
         for _ in range(2):
@@ -291,4 +309,22 @@ def test_one_piece_of_code_reenters_in_any_thread(blocking: sync.Client) -> None
         for step in (lambda: next(steps), lambda: list(steps)):
             step()
 
-    run_in_own_pool([work])
+    run([work])
+
+
+@pytest.mark.parametrize("is_pooled", [False, True], ids=["wsgi", "asgi"])
+def test_a_view_nests_in_its_middleware_through_asgiref(blocking: sync.Client, is_pooled) -> None:
+    """Django calls a synchronous view this way if an asynchronous middleware lies between."""
+
+    def view() -> int:
+        with blocking.locks.lock("middleware", reentrant=True, timeout=0) as lock:
+            return lock.token
+
+    def middleware() -> None:
+        with blocking.locks.lock("middleware", reentrant=True) as lock:
+            assert async_to_sync(sync_to_async(view))() == lock.token
+
+    if is_pooled:
+        asyncio.run(sync_to_async(middleware)())
+    else:
+        middleware()

@@ -230,13 +230,12 @@ async def test_a_removed_schedule_cancels_its_run(server: CoordinatorProcess):
 async def test_an_invalid_schedule_is_rejected(server: CoordinatorProcess):
     """An invalid argument is rejected by name: at once, or by `ready` if only the cluster can
     tell."""
-    early = Client(server.url)
 
-    @early.schedules.every("61 * * * *", "wrong")
     async def wrong() -> None: ...
 
-    async with early:
-        with pytest.raises(InvalidRequest, match="every: '61 . . . .': bad minute"):
+    async with Client(server.url) as early:
+        early.schedules.every("0 0 30 2 *", "wrong")(wrong)
+        with pytest.raises(InvalidRequest, match="every: "):
             await early.schedules.ready()
         with pytest.raises(InvalidRequest, match="already has a function"):
             early.schedules.every(NIGHTLY, "wrong")(wrong)

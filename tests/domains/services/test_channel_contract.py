@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from queue import SimpleQueue
 from typing import Any
 
@@ -34,10 +35,8 @@ class Passing(grpc.UnaryUnaryClientInterceptor):
 
 
 @contextmanager
-def serving(port: int) -> Iterator[None]:
-    methods: dict[str, Any] = {
-        "Echo": grpc.unary_unary_rpc_method_handler(lambda request, context: request)
-    }
+def serving(port: int, handler: Any = lambda request, context: request) -> Iterator[None]:
+    methods: dict[str, Any] = {"Echo": grpc.unary_unary_rpc_method_handler(handler)}
     with ThreadPoolExecutor(2) as pool:
         server = grpc.server(pool, [grpc.method_handlers_generic_handler("Test", methods)])
         server.add_insecure_port(f"127.0.0.1:{port}")
@@ -91,6 +90,57 @@ def test_a_synchronous_channel(server: CoordinatorProcess, is_named: bool) -> No
         waiting = {kind: start(channel, kind, wait_for_ready=True) for kind in KINDS}
         with serving(port), client.services.register(name, address="127.0.0.1", port=port):
             assert {read(call, kind) for kind, call in waiting.items()} == {b"x"}
+
+
+@both_channels
+def test_arguments_by_position_and_by_name(server: CoordinatorProcess, is_named: bool) -> None:
+    port = free_port()
+    name = f"echo-{port}"
+    with (
+        serving(port, lambda _, context: dict(context.invocation_metadata())["a"].encode()),
+        sync.Client(server.url) as client,
+        client.services.register(name, address="127.0.0.1", port=port),
+        client.services.channel(name)
+        if is_named
+        else grpc.insecure_channel(f"127.0.0.1:{port}") as channel,
+    ):
+        metadata = (("a", "b"),)
+        single: Any = channel.unary_unary("/Test/Echo")
+        streaming: Any = channel.stream_unary("/Test/Echo")
+        assert single(b"", 20, metadata) == single(request=b"", metadata=metadata) == b"b"
+        assert single.with_call(b"", 20, metadata, None, True, None)[0] == b"b"
+        assert streaming(request_iterator=iter([b""]), metadata=metadata) == b"b"
+        assert streaming.future(iter([b""]), 20, metadata).result() == b"b"
+
+
+@pytest.mark.parametrize("waits", [False, True])
+async def test_no_status_makes_a_call_run_again(
+    server: CoordinatorProcess, client: Client, waits: bool
+) -> None:
+    """A service may pass on the status of its own backend, which it could not connect to."""
+    details, runs = "failed to connect to all addresses; last error: refused", []
+
+    def fail(request: bytes, context: grpc.ServicerContext) -> None:
+        runs.append(request)
+        context.abort(grpc.StatusCode.UNAVAILABLE, details)
+
+    def call_from_thread() -> None:
+        with sync.Client(server.url) as threads, threads.services.channel(name) as channel:
+            channel.unary_unary("/Test/Echo")(b"sync", timeout=20, wait_for_ready=waits)
+
+    port = free_port()
+    name = f"echo-{port}"
+    register = partial(client.services.register, name, address="127.0.0.1", port=port)
+    with serving(port, fail):
+        async with register(instance="a"), register(instance="b"):
+            with pytest.raises(grpc.RpcError) as caught:
+                await asyncio.to_thread(call_from_thread)
+            assert caught.value.details() == details
+            async with client.services.channel(name) as channel:
+                for kind in KINDS[:2]:
+                    call = start(channel, kind, timeout=20, wait_for_ready=waits)
+                    assert await call.details() == details
+    assert runs == [b"sync", b"x", b"x"]
 
 
 @both_channels

@@ -16,8 +16,10 @@ import httpx
 import pytest
 
 from coordinator_sdk import Client, ClientClosed, InvalidRequest, sync
+from coordinator_sdk.services._grpc_channels import READY
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.domains.services.greeters import Greeters
+from tests.support.waiting import block_until, until
 
 
 @pytest.fixture
@@ -43,6 +45,8 @@ async def test_a_channel_fails_over_when_an_instance_dies(
         greet = channel.unary_unary("/Greeter/Greet", bytes, bytes)
         assert {await greet(b"!") for _ in range(40)} == {b"a!", b"b!"}
         greeters.stop("a")
+        connections = channel._subchannels.values()
+        await until(lambda: any(one.get_state() is not READY for one in connections))
         assert {await greet(b"!") for _ in range(20)} == {b"b!"}
 
 
@@ -66,6 +70,8 @@ def test_the_sync_client_has_a_channel_too(threads: sync.Client, greeters: Greet
         greet = channel.unary_unary("/Greeter/Greet", bytes, bytes)
         assert {greet(b"!") for _ in range(40)} == {b"a!", b"b!"}
         greeters.stop("a")
+        connections = channel._subchannels.values()
+        block_until("a loss", lambda: any(one._state is not READY for one in connections))
         assert {greet(b"!") for _ in range(20)} == {b"b!"}
         assert greet.future(b"?", timeout=20).result() == b"b?"
         assert greet.with_call(b"?")[0] == b"b?"

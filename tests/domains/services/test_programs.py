@@ -49,7 +49,9 @@ async def other(member: Running) -> AsyncIterator[Client]:
 
 async def register(client: Client, port: int) -> Registration:
     """Register the instance of these tests."""
-    return await client.services.register("orders", instance="node-1", port=port)
+    return await client.services.register(
+        "orders", instance="node-1", address="127.0.0.1", port=port
+    )
 
 
 async def found(client: Client) -> list[tuple[int, str]]:
@@ -96,12 +98,11 @@ async def test_a_registration_notices_its_successor(
 
 
 async def test_a_permanent_instance_stays_until_it_is_removed(
-    member: Running, client: Client, caplog: pytest.LogCaptureFixture
+    member: Running, client: Client
 ) -> None:
-    """It outlives the client that registered it; a wildcard address gets a warning."""
+    """It outlives the client that registered it."""
     async with Client(f"http://127.0.0.1:{member.port}") as gone:
-        await gone.services.register_permanent("db", instance="main", address="::", port=5432)
-    assert "wildcard address ::" in caplog.text
+        await gone.services.register_permanent("db", instance="main", address="::1", port=5432)
     assert [(one.port, one.session) for one in await client.services.discover("db")] == [(5432, 0)]
     assert (await client.services.deregister("db", "main")).changed
     assert await client.services.discover("db") == []
@@ -187,7 +188,7 @@ async def test_an_operator_and_a_health_check_share_the_status(
     it."""
     troubles = [OSError("no route")]
 
-    def check() -> None:
+    async def check() -> None:  # In a thread, it could time out first, and that reason would stay.
         for trouble in troubles:
             raise trouble
 
@@ -234,7 +235,9 @@ async def test_a_cancelled_registration_leaves_nothing(client: Client, other: Cl
 
 async def test_a_cancelled_registration_can_be_retried(client: Client, other: Client) -> None:
     """A registration that was cancelled can be awaited once more."""
-    registration = client.services.register("orders", instance="node-1", port=80)
+    registration = client.services.register(
+        "orders", instance="node-1", address="127.0.0.1", port=80
+    )
     task = asyncio.ensure_future(registration._start())
     await asyncio.sleep(0)
     task.cancel()

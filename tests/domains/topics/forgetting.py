@@ -14,7 +14,7 @@ def forget(bench: Bench, *names: str) -> None:
             for name in names:
                 record = model.read_topic(txn, NS, name)
                 assert record is not None
-                txn.cancel_timer(model.timer_key("forget", NS, name))
+                txn.cancel_timer(model.key_of("forget", NS, name))
                 step(txn, NS, name, record)
 
 

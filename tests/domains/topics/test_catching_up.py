@@ -179,7 +179,7 @@ def test_a_removal_during_a_round_is_reported_before_later_messages(
     subscription = bench.subscribe(">", start="earliest", credit=1, headers=headers)
     bench.settle()
     bench.machine.apply(TopicDelete(NS, "a"))
-    bench.machine.run_timer(model.timer_key("trim", NS, "a"))
+    bench.machine.run_timer(model.key_of("trim", NS, "a"))
     subscription.credit(2 * count)
     bench.settle()
     assert bench.gaps(subscription) == [TopicGap("a", count + 1, replay.READ_AHEAD)]

@@ -22,12 +22,9 @@ from coordinator.domains.topics.consumers.backlog import TOPICS_PER_SURVEY
 from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PATTERNS_MAX
 from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
-from coordinator.domains.topics.plain_publishes import TopicEnd, plain_publishes
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.state import growth
-from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.entry import EntryTxn
-from coordinator.state.machine.runs import BeforeRun
 from coordinator_sdk.errors import Exhausted, NoSpace, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
@@ -41,7 +38,7 @@ from coordinator_sdk.protocol.consumers import (
 )
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
+from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete
 from tests.domains.fake_txn import whole
 from tests.domains.topics.billing import GROUP, NS, Billing, Message, places
 
@@ -292,7 +289,7 @@ def test_a_new_filter_makes_no_gap_of_what_the_old_one_rejected(
 @pytest.mark.parametrize("pattern", ["orders.a", "orders.>"])
 def test_dropping_the_filter_hides_no_loss(billing: Billing, pattern: str) -> None:
     billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
-    billing.set(pattern, headers={"kind": "x"})
+    billing.set(pattern, headers={"kind": "x"}, hold=False)
     billing.publish(kind="x")
     kept = billing.publish()
     billing.set(pattern, headers={})
@@ -303,7 +300,7 @@ def test_dropping_the_filter_hides_no_loss(billing: Billing, pattern: str) -> No
 def publish_to_many_groups(billing: Billing, names: list[str]) -> list[Message]:
     """Publish a batch for so many groups that its last messages are deferred."""
     for number in range(20):
-        billing.apply(ConsumerGroupSet(NS, f"other-{number}", "orders.>"))
+        billing.apply(ConsumerGroupSet(NS, f"other-{number}", "orders.>", hold=False))
     before = len(billing.keys)
     drafts = [MessageDraft(name, b"", {"kind": "x"}) for name in names]
     results = billing.apply(TopicPublishMany(NS, drafts)).messages
@@ -355,58 +352,15 @@ def test_a_deferred_message_is_not_queued_for_a_group_that_has_passed_it(
     assert billing.drain() == [later]
 
 
-def test_the_fast_path_leaves_deferred_publishes_alone(billing: Billing) -> None:
-    """Members batch entries differently, so it must not omit a record that a publish writes."""
-    billing.publish("other")
-    view = BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM])
-    assert TopicEnd(view, NS, "other").sequence_max > 0
-    publish_to_many_groups(billing, [f"orders.{number}" for number in range(90)])
-    assert TopicEnd(view, NS, "other").sequence_max == -1
-
-
 def test_a_deferred_message_that_is_removed_is_a_gap(billing: Billing) -> None:
     """Its record outlives it."""
-    billing.set()
+    billing.set(hold=False)
     billing.apply(TopicCreate(NS, "orders.89", Retention(0, 1, 0)))
     published = publish_to_many_groups(billing, [f"orders.{number}" for number in range(90)])
     later = billing.publish("orders.89")
     finish_deferred(billing)
     assert billing.drain() == [*published[:-1], later]
     assert billing.group.missed == 1
-
-
-@pytest.mark.parametrize(
-    "retention",
-    [
-        Retention(),
-        Retention(max_messages=5),
-        Retention(max_bytes=5 * model.message_bytes(bytes(10), {})),
-    ],
-)
-def test_the_fast_path_writes_what_a_publish_would(billing: Billing, retention: Retention) -> None:
-    """It takes every plain publish of a run, and pushes out the same old messages."""
-    billing.apply(TopicCreate(NS, "orders.a", retention))
-    for _ in range(5):
-        billing.publish(size=10)
-    commands = [TopicPublish(NS, "orders.a", bytes(size)) for size in (10, 15, 5)]
-    write = plain_publishes(BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM]))
-    writes = [write(each, billing.published + n) for n, each in enumerate(commands, 1)]
-    for command, written in zip(commands, writes, strict=True):
-        assert written is not None
-        key, value, result, pushed_out = written
-        before = billing.keys
-        assert billing.apply(command) == result
-        assert billing.live[key].value == value
-        assert list(pushed_out) == [each for each in before if each not in billing.keys]
-
-
-def test_the_fast_path_ends_before_it_would_push_out_its_own_messages(billing: Billing) -> None:
-    billing.apply(TopicCreate(NS, "orders.a", Retention(max_messages=4)))
-    for _ in range(4):
-        billing.publish()
-    write = plain_publishes(BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM]))
-    writes = [write(TopicPublish(NS, "orders.a", b""), billing.published + n) for n in (1, 2, 3, 4)]
-    assert [each is not None for each in writes] == [True, True, True, False]
 
 
 def test_unstarted_messages_return_to_the_front(billing: Billing) -> None:
@@ -516,7 +470,7 @@ def test_a_fatal_message_takes_no_others_along(billing: Billing, tries: int, for
             session += 1
             continue
         for taken in batches:
-            assert taken.is_alone == (format == 6)
+            assert taken.is_alone == (format == 6) or format >= 10
             handled += places(taken)
             billing.settle(taken, session, done=[0])
     assert handled == messages[:2] + messages[3:]
@@ -568,7 +522,7 @@ def reject_all(billing: Billing, **options: Any) -> Any:
 def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] | None) -> None:
     """The oldest are dropped, counted, and reported once: in the answer or by the next take."""
     billing.state.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
-    billing.set()
+    billing.set(hold=False)
     for _ in range(5):
         billing.publish(size=10_000)
     gaps = reject_all(billing, extend=extend).gaps, billing.take().gaps
@@ -594,7 +548,7 @@ def test_dead_letters_may_use_a_sixteenth_of_the_quota(
 
 def test_dead_letters_do_not_grow_in_a_full_cluster(billing: Billing) -> None:
     """A new one displaces as many old ones as it needs room."""
-    billing.set()
+    billing.set(hold=False)
     for _ in range(3):
         billing.publish(size=1000)
     reject_all(billing)
@@ -624,7 +578,7 @@ def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) 
         billing.publish(size=12_000)
 
     def letters_kept(name: str) -> int:
-        billing.apply(ConsumerGroupSet(NS, name, "orders.>"))
+        billing.apply(ConsumerGroupSet(NS, name, "orders.>", hold=False))
         token = billing.apply(MessageTake(NS, name, 1, 2)).token
         back = [GivenBack(number, "no", is_dead=True) for number in range(2)]
         billing.apply(MessageSettle(NS, name, 1, token, back=back))
@@ -644,7 +598,7 @@ def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) 
 
 def reject(billing: Billing, name: str, sizes: list[int], **settings: Any) -> tuple[int, int, int]:
     """Reject new messages in a group; return how many are dead, dropped and without room."""
-    billing.apply(ConsumerGroupSet(NS, name, name, **settings))
+    billing.apply(ConsumerGroupSet(NS, name, name, **{"hold": False} | settings))
     for size in sizes:
         billing.publish(name, size)
         token = billing.apply(MessageTake(NS, name, 1, 1)).token
@@ -689,7 +643,7 @@ def test_a_stopped_group_can_use_the_room_of_a_letter_that_it_drops(billing: Bil
     reject(billing, GROUP, [1000] * 20, hold=True)
     for name in "abcdef":
         reject(billing, name, [billing.state.quota_bytes // DEAD_QUOTA_SHARE])
-    assert reject(billing, GROUP, [900]) == (20, 0, 1)
+    assert reject(billing, GROUP, [900], hold=True) == (20, 0, 1)
     oldest, *_ = next(records.dead_list(billing, NS, GROUP, ""))
     billing.apply(DeadLetterDrop(NS, GROUP, [oldest.id]))
     assert (billing.group.dead, billing.group.overflow) == (20, 0)
@@ -723,11 +677,11 @@ def test_a_gap_before_the_first_take_is_reported(
     billing.apply(TopicDelete(NS, "old"))
     billing.fire("forget")
     if before is None:
-        billing.set(pattern)
+        billing.set(pattern, hold=False)
     billing.apply(TopicCreate(NS, "orders.a", Retention(0, 3, 0)))
     for count in range(7):
         if count == before:
-            billing.set(pattern)
+            billing.set(pattern, hold=False)
         billing.publish()
     assert (ranges(billing.take().gaps), billing.group.missed) == ([(2, 5)], 4)
 
@@ -736,7 +690,7 @@ def test_a_gap_before_the_first_take_is_reported(
 def test_a_message_removed_in_flight_is_a_gap(billing: Billing, is_dead: bool) -> None:
     """It can be neither a dead letter nor redelivered."""
     billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
-    billing.set(backoff_ms=0)
+    billing.set(backoff_ms=0, hold=False)
     billing.publish()
     taken = billing.take()
     following = billing.publish()
@@ -749,7 +703,7 @@ def test_a_message_removed_in_flight_is_a_gap(billing: Billing, is_dead: bool) -
 def test_a_filtering_group_reports_only_real_gaps(billing: Billing, pattern: str) -> None:
     """Removed messages that it would have skipped are no gap."""
     billing.apply(TopicCreate(NS, "orders.a", Retention(0, 3, 0)))
-    billing.set(pattern, headers={"kind": "x"})
+    billing.set(pattern, headers={"kind": "x"}, hold=False)
     for kinds, has_gap in (("yx", False), ("yyyyyyxy", False), ("yyyyx", False), ("xyyyx", True)):
         for kind in kinds:
             billing.publish(kind=kind)
@@ -759,9 +713,9 @@ def test_a_filtering_group_reports_only_real_gaps(billing: Billing, pattern: str
 
 def test_cursors_do_not_outlive_a_deleted_topic(billing: Billing) -> None:
     """What was unread is reported, and a later topic of that name is read without a gap."""
-    billing.set()
+    billing.set(hold=False)
     for number in range(deleted_topics.GROUPS_PER_ENTRY):
-        billing.apply(ConsumerGroupSet(NS, f"audit-{number}", "orders.>"))
+        billing.apply(ConsumerGroupSet(NS, f"audit-{number}", "orders.>", hold=False))
     billing.publish()
     billing.apply(TopicDelete(NS, "orders.a"))
     billing.fire("forget")
@@ -813,7 +767,7 @@ def test_an_abandoned_pattern_blocks_nothing_and_loses_nothing(
     billing: Billing, checks: int
 ) -> None:
     """Its messages give up their ordering values, and are delivered in order if it returns."""
-    billing.set("orders.>", joins=True, ordered_by="customer")
+    billing.set("orders.>", joins=True, ordered_by="customer", hold=checks < ABSENCES_MAX)
     billing.set("refunds.>", joins=True)
     orders = [billing.publish(customer="a") for _ in range(2)]
     refund = billing.publish("refunds.a", customer="a")
@@ -840,7 +794,7 @@ def test_an_abandoned_pattern_is_removed_after_a_day(billing: Billing) -> None:
 def test_a_wider_pattern_reports_what_the_group_has_already_missed(billing: Billing) -> None:
     """The gap begins after the last message that the group has read."""
     billing.apply(TopicCreate(NS, "orders.a", Retention(0, 2, 0)))
-    billing.set("orders.a")
+    billing.set("orders.a", hold=False)
     for _ in range(2):
         billing.publish()
     billing.drain()

@@ -182,7 +182,7 @@ def test_expired_messages_stay_until_they_are_handled(machine) -> None:
     assert kept(machine) == [3, 4, 5]
     taken = take(machine)
     settle(machine, taken.token, done=[0, 1, 2])
-    while model.timer_key("age", NS, "orders") in machine.timers:
+    while model.key_of("age", NS, "orders") in machine.timers:
         tick(machine, "age")
     assert kept(machine) == [5]
     publish(machine)
@@ -257,8 +257,9 @@ def test_a_group_can_start_at_a_time(machine) -> None:
     assert sequences(taken) == [4]
 
 
-def test_the_number_of_holding_groups_is_limited(machine) -> None:
+def test_the_number_of_holding_groups_is_limited_before_format_10(machine) -> None:
     """The next group is rejected; one that releases its hold makes room."""
+    machine.format = 9
     for number in range(holding.HOLDERS_MAX):
         make(machine, f"holder{number}", hold=True)
     with pytest.raises(Exhausted):

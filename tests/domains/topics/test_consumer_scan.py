@@ -12,6 +12,8 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
+from coordinator_sdk.protocol.quotas import QuotaPut
+from coordinator_sdk.protocol.topics import Retention, TopicCreate
 from tests.domains.scanned import Scanned
 from tests.domains.topics.billing import GROUP, NS, Billing
 
@@ -254,3 +256,40 @@ def test_dead_letters_are_counted_for_fifteen_minutes(group: Group) -> None:
     [finding] = group.wait(300, step=300)
     assert finding.found.endswith(f"has 2 new dead letters. {latest}")
     assert group.wait(1) == group.wait(5) == []
+
+
+@pytest.mark.parametrize(("messages", "seconds"), [(1, 603), (2, 63)])
+def test_a_message_that_is_extended_for_long_is_named(
+    group: Group, messages: int, seconds: int
+) -> None:
+    group.publish(messages)
+    token = group.take(HUNG)
+    for _ in range(seconds // 10):
+        assert group.wait(10, step=5) == []
+        group.call(MessageSettle(NS, GROUP, HUNG, token, extend=[0]))
+    finding = group.found_after(3)
+    assert finding.kind == "consumer_stalled"
+    assert "message 1 of topic 'orders.a'" in finding.found
+
+
+def test_one_slow_message_does_not_count_as_filling_its_topic(group: Group) -> None:
+    group.call(TopicCreate(NS, "orders.a", Retention(max_messages=100)))
+    group.publish(90)
+    group.call(MessageSettle(NS, GROUP, PEER, group.take(PEER, 90), done=[*range(1, 90)]))
+    assert group.wait(6) == []
+
+
+@pytest.mark.parametrize("state", ["unread", "in flight"])
+@pytest.mark.parametrize(
+    "limit", [TopicCreate(NS, "orders.a", Retention(max_messages=100)), QuotaPut(NS, "", None, 100)]
+)
+def test_a_group_that_holds_half_of_a_limit_is_named(group: Group, limit, state: str) -> None:
+    group.call(limit)
+    group.publish(49)
+    if state == "in flight":
+        group.take(PEER, 49)
+    assert group.wait(6) == []
+    group.publish()
+    assert [(each.kind, each.name) for each in group.wait(6)] == [("backlog_filling", GROUP)]
+    group.call(ConsumerGroupSet(NS, GROUP, hold=False))
+    assert group.wait(6) == []

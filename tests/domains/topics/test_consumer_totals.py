@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -135,17 +136,18 @@ def test_the_groups_furthest_behind_are_named() -> None:
 def test_a_change_recounts_only_the_affected_group() -> None:
     """With thousands of groups, recounting after a change costs as little as with one."""
     machine = Counted()
+    recount = machine.tally._recount = Mock(wraps=machine.tally._recount)
     with machine.entry() as txn:
         for number in range(2000):
             txn.perform(TopicPublish(NS, f"t{number}", b"x"))
             txn.perform(ConsumerGroupSet(NS, f"g{number}", f"t{number}"))
     assert not machine.tally.refine(machine)
-    assert machine.tally.recounted <= PAIRS_PER_CALL
+    assert recount.call_count <= PAIRS_PER_CALL
     assert machine.counted()["unread"] == 2000
-    looked = machine.tally.recounted
+    looked = recount.call_count
     machine.apply(TopicPublish(NS, "t500", b"x"))
     assert machine.counted()["unread"] == 2001
-    assert machine.tally.recounted - looked == 1
+    assert recount.call_count - looked == 1
 
 
 def test_unread_metrics_take_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,7 +165,7 @@ def test_lost_messages_are_counted_beyond_the_life_of_their_group() -> None:
     """A counter that fell with the removal of a group would hide the losses of others."""
     machine = Counted()
     machine.apply(TopicCreate(NS, "orders", Retention(0, 2, 0)))
-    machine.apply(ConsumerGroupSet(NS, "billing", "orders"))
+    machine.apply(ConsumerGroupSet(NS, "billing", "orders", hold=False))
     for _ in range(5):
         machine.apply(TopicPublish(NS, "orders", b"x"))
     token = machine.apply(MessageTake(NS, "billing", 1, 2)).token
@@ -178,7 +180,7 @@ def test_lost_messages_are_counted_beyond_the_life_of_their_group() -> None:
 def test_missed_messages_are_counted_once_and_without_a_consumer(pattern: str) -> None:
     machine = Counted()
     machine.apply(TopicCreate(NS, "orders", Retention(0, 2, 0)))
-    machine.apply(ConsumerGroupSet(NS, "billing", pattern))
+    machine.apply(ConsumerGroupSet(NS, "billing", pattern, hold=False))
     publish, take = TopicPublish(NS, "orders", b"x"), MessageTake(NS, "billing", 1, 2)
     for commands, missed in (([publish] * 5, 3), ([publish], 4), ([publish, take], 5)):
         for command in commands:

@@ -14,7 +14,6 @@ from coordinator.domains.topics.consumers.commands import KINDS, REMOVED_PER_ENT
 from coordinator.domains.topics.consumers.open_group import (
     DELAY_STEP_MS,
     PARKED_MAX,
-    TOPICS_PER_TAKE,
 )
 from coordinator.domains.topics.model import message_view
 from coordinator.state.keyspace.records import USER
@@ -22,6 +21,7 @@ from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.consumers import (
+    TOPICS_PER_TAKE,
     ConsumerGroupInfo,
     ConsumerGroupList,
     ConsumerGroupRemove,
@@ -299,7 +299,7 @@ def test_effects_are_atomic_with_the_acknowledgement(machine: FakeMachine) -> No
 def test_messages_lost_to_retention_are_reported(machine: FakeMachine) -> None:
     """A group that is too slow learns which messages it has missed."""
     machine.apply(TopicCreate(NS, "orders.new", Retention(0, 3, 0)))
-    make(machine)
+    make(machine, hold=False)
     publish(machine, *"abc")
     settle(machine, take(machine, limit=1).token, done=[0])
     publish(machine, *"defg")
@@ -388,7 +388,7 @@ def test_a_group_can_be_moved_to_another_position(machine: FakeMachine) -> None:
 
 def test_restored_records_of_a_removed_group_are_deleted(machine: FakeMachine) -> None:
     """Timers are not part of the history, so restored records get new ones."""
-    make(machine)
+    make(machine, hold=False)
     publish(machine, *"ab")
     taken = take(machine)
     settle(machine, taken.token, back=[GivenBack(0, "", 60_000), GivenBack(1)])

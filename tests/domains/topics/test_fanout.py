@@ -681,7 +681,8 @@ def test_publish_cost_is_independent_of_other_patterns(bench, pattern: str):
 
     subscription = bench.subscribe("orders.*")
     bench.settle()
-    publish()
+    for _ in range(2):  # These create the topic, and fill the caches of its keys.
+        publish()
     steps = []
     for count in (10, 1000):
         for number in range(count):
@@ -689,4 +690,4 @@ def test_publish_cost_is_independent_of_other_patterns(bench, pattern: str):
         bench.settle()
         steps.append(steps_of(publish))
     assert steps[1] == steps[0]
-    assert len(bench.messages(subscription)) == 3
+    assert len(bench.messages(subscription)) == 4

@@ -8,9 +8,6 @@ import pytest
 
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import records, suspects
-from coordinator.domains.topics.plain_publishes import TopicEnd
-from coordinator.state.keyspace import SYSTEM
-from coordinator.state.machine.runs import BeforeRun
 from coordinator_sdk.errors import NoSpace, TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessagesTaken, MessageTake
 from coordinator_sdk.protocol.quotas import QuotaPut
@@ -168,9 +165,3 @@ def test_acknowledged_messages_leave_the_quota_to_other_writes(limit: str) -> No
     for _ in range(3):
         billing.publish("results")
     assert [billing.publish("other", 1000) for _ in range(5)][-1] == ("other", 5)
-
-
-def test_a_work_queue_bypasses_the_fast_path() -> None:
-    """Members batch entries differently, so they would otherwise delete different messages."""
-    state = queue_with_a_slow_task("cluster").state
-    assert TopicEnd(BeforeRun(state, state.keyspace.stores[SYSTEM]), NS, GROUP).sequence_max == -1

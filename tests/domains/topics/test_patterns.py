@@ -7,8 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.patterns import Patterns, check_topic_name
+from coordinator.domains.topics.patterns import Patterns
 from coordinator_sdk.errors import InvalidRequest
+from coordinator_sdk.protocol._topic_names import check_topic_name
 
 token = st.sampled_from(["a", "b", "*"])
 pattern = st.builds(

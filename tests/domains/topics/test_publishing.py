@@ -19,7 +19,7 @@ from coordinator.domains.topics.planned.commands import (
     PlannedMessagesMove,
     PlannedMessagesPublish,
 )
-from coordinator.domains.topics.publishing import check_publish, check_publish_many, is_plain
+from coordinator.domains.topics.publishing import check_publish, check_publish_many
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
     AlreadyExists,
@@ -199,8 +199,8 @@ def test_the_reported_last_sequence_is_the_expected_one(machine: FakeMachine) ->
     machine.apply(TopicDelete(NS, TOPIC))
     assert publish(machine, expected_sequence=0).sequence == 3, "a deleted topic is none"
     machine.apply(TopicDelete(NS, TOPIC))
-    while model.timer_key("forget", NS, TOPIC) in machine.timers:
-        machine.run_timer(model.timer_key("forget", NS, TOPIC))
+    while model.key_of("forget", NS, TOPIC) in machine.timers:
+        machine.run_timer(model.key_of("forget", NS, TOPIC))
     for topic, expected in (("a", 3), ("b", 0)):
         machine.apply(TopicCreate(NS, topic))
         [shown] = whole(model.topics_view(machine, TopicList(NS, pattern=topic)))
@@ -460,13 +460,6 @@ def test_a_restored_topic_gets_no_timer_that_it_did_not_have(machine: FakeMachin
     with machine.entry() as txn:
         commands.on_return(txn, machine.live[model.topic_key(NS, TOPIC)])
     assert machine.timers == timers
-
-
-def test_only_a_valid_append_skips_the_checks_of_a_publish() -> None:
-    """The others are checked one by one, so that each gets its own error."""
-    assert is_plain(TopicPublish(NS, TOPIC, b""))
-    assert not is_plain(TopicPublish(NS, "a.*", b""))
-    assert not is_plain(TopicPublish(NS, TOPIC, b"", delay_ms=-1))
 
 
 # ---------------------------------------------------------------- several at once

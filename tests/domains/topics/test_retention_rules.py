@@ -44,7 +44,7 @@ def billing() -> Billing:
 
 def wait(machine: FakeMachine, ticks: int = AGE_TICKS + 1) -> None:
     """Let ticks pass; by default, as many as an idle topic can survive."""
-    tick, next_slice = (model.timer_key(kind, NS, PATTERN) for kind in (idle.KIND, idle.PASS))
+    tick, next_slice = (model.key_of(kind, NS, PATTERN) for kind in (idle.KIND, idle.PASS))
     for _ in range(ticks):
         if tick in machine.timers:
             machine.run_timer(tick)
@@ -217,7 +217,7 @@ def test_idle_topics_leave_only_a_bounded_number_of_traces(billing: Billing):
     before = billing.published
     wait(billing, 3 * AGE_TICKS)
     others = sorted(kind for kind in billing.kinds() if kind != traces.KIND)
-    assert others == ["floor", "group", "indexed", "rules", "summaries"]
+    assert others == ["floor", "group", "holding", "holds_changed", "indexed", "rules", "summaries"]
     assert len(traces.matching(billing, NS, ">")) < traces.TRACES_MAX
     assert not [key for key in billing.timers if b"orders" in key]
     sizes = [len(billing.log[revision + 1]) for revision in range(before, billing.published)]
@@ -231,7 +231,7 @@ def test_the_number_of_topics_levels_off_while_new_ones_arrive(billing: Billing)
     for tick in range(4 * AGE_TICKS):
         drafts = [MessageDraft(f"orders.{tick:02}.{number}", b"") for number in range(40)]
         billing.apply(TopicPublishMany(NS, drafts))
-        billing.run_timer(model.timer_key(idle.KIND, NS, PATTERN))
+        billing.run_timer(model.key_of(idle.KIND, NS, PATTERN))
         counts.append(billing.count(*model.topics(NS)))
     assert counts[-1] == counts[-AGE_TICKS]
 

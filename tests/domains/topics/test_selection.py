@@ -19,6 +19,7 @@ from coordinator_sdk.protocol.topics import (
 )
 from coordinator_sdk.topics._message_stream import MessageStream
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
+from tests.domains.topics.subscriber import saved_positions
 from tests.support.steps import steps_of
 
 Sent = tuple[str, int]
@@ -31,7 +32,7 @@ class Reader:
         self.bench = bench
         self.gaps: list[TopicGap] = []
         body = TopicSubscribe(NS, pattern, **fields)
-        self.stream = MessageStream(body, True, 1000, self.gaps.append)
+        self.stream = MessageStream(body, 1000, self.gaps.append)
         self.connect()
 
     def connect(self) -> None:
@@ -166,8 +167,7 @@ def test_a_few_filtered_out_messages_are_not_a_gap(
 ) -> None:
     """A reconnect or a later run gets a gap only if a message was removed unexamined."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
-    after = {f"progress of {pattern}": 0} if is_saved else {}
-    reader = Reader(bench, pattern, headers={"kind": "x"}, after=after)
+    reader = Reader(bench, pattern, headers={"kind": "x"})
     bench.settle()
     publish(bench)
     bench.settle()
@@ -178,7 +178,7 @@ def test_a_few_filtered_out_messages_are_not_a_gap(
     reader.outlet.set_full(False)
     bench.pass_time()
     reader.read()
-    saved = reader.stream.point.to_save()
+    saved = saved_positions(reader.stream)
 
     for published, gaps in ((3, []), (4, [15])):
         reader.subscription.cancel()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import random
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -122,6 +123,12 @@ class SdkShare(Share):
         program, step = self.programs[number], self._services // COPIED_SERVICES
         names = [f"s{(number + k * step) % self._services}" for k in range(COPIED_SERVICES)]
         program.copy = await self.persist(lambda: program.client.cache(services=names).open())
+
+    async def spread_polls(self) -> None:
+        """Give each client's polls their own phase, which separate programs have anyway."""
+        for program in self.programs.values():
+            for poller in program.client._link.heartbeat.pollers:
+                vars(poller)["_phase"] = random.random()
 
     async def mark(self) -> None:
         """From now on, count a session as ``renewed`` once the cluster has extended it again."""

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from coordinator.api.checks import MAP_MAX
+from coordinator.api.item_limits import MAP_MAX
 from coordinator.api.limits.untrusted import (
     ANY_REQUEST_BYTES,
     LOGIN_BYTES,

@@ -36,7 +36,6 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/operations/test_pre_stop.py::test_a_member_that_is_sending": NO_MAJORITY,
     "tests/operations/test_pre_stop.py::test_a_refused_stop": NO_MAJORITY,
     "tests/operations/test_pre_stop.py::test_an_interrupted_caller": NO_MAJORITY,
-    "tests/operations/test_pre_stop.py::test_a_stop_that_an_older_member": NO_MAJORITY,
     "tests/domains/schedules/test_findings.py": SKIPS_TIME,
     "tests/domains/services/test_findings.py": SKIPS_TIME,
     "tests/domains/topics/test_consumer_findings.py": SKIPS_TIME,

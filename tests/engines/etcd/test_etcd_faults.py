@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.config import Config
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.shared.core.ports import (
     WINDOW,
     Appended,
@@ -55,7 +55,9 @@ async def log(server: EtcdServer) -> AsyncIterator[EtcdLog]:
 
 def log_in(server: EtcdServer, timeout_s: float = 20.0) -> EtcdLog:
     """Give a log in an etcd, not opened yet."""
-    return EtcdLog(EtcdSettings((server.url,), "/log/", takes_faulty=True), timeout_s)
+    return EtcdLog(
+        Config(etcd_endpoints=(server.url,), etcd_prefix="/log/", etcd_allow_faulty=True), timeout_s
+    )
 
 
 async def compact(server: EtcdServer) -> None:
@@ -234,7 +236,7 @@ async def test_calls_fail_while_etcd_has_no_leader(tmp_path: Path, repository: P
     program = etcd_program(repository)
     async with etcd_cluster(program, tmp_path, "--unsafe-no-fsync") as servers:
         urls = tuple(server.url for server in servers)
-        log = EtcdLog(EtcdSettings(urls, "/log/", takes_faulty=True))
+        log = EtcdLog(Config(etcd_endpoints=urls, etcd_prefix="/log/", etcd_allow_faulty=True))
         await insist(log.open)
         assert (await insist(log.append, "a", 0, b"1")).position == 1
         for server in servers[1:]:

@@ -12,9 +12,9 @@ from pathlib import Path
 import grpc
 import pytest
 
+from coordinator.config import Config
 from coordinator.engines.etcd.client import lenient_timeout
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.shared.core.ports import LogError, LogFull, LogRefused, LogUnreachable
 from coordinator.wire.etcd_texts import COMPACTED, NO_SPACE
 from coordinator_sdk.protocol.auth import (
@@ -171,7 +171,9 @@ async def test_faulty_releases_are_refused() -> None:
         async with log_on(etcd.url) as log:
             with pytest.raises(LogRefused, match=r"etcd 3\.5\.1: .*; fixed in 3\.5\.3"):
                 await log.open()
-        insisting = EtcdLog(EtcdSettings((etcd.url,), "/log/", takes_faulty=True))
+        insisting = EtcdLog(
+            Config(etcd_endpoints=(etcd.url,), etcd_prefix="/log/", etcd_allow_faulty=True)
+        )
         assert await insisting.end() == 0
         await insisting.close()
 
@@ -230,7 +232,7 @@ async def test_an_etcd_close_to_its_quota_is_warned_of(
 async def test_a_member_that_cannot_serve_yet_is_left(code: grpc.StatusCode, text: str) -> None:
     """Whichever code a release refuses with, logins and calls are retried at another member."""
     async with scripted() as first, scripted() as second:
-        async with log_on(first.url, second.url, user="ada", password="x") as log:
+        async with log_on(first.url, second.url, etcd_user="ada", etcd_password="x") as log:
             for etcd in (first, second):
                 etcd.failures["Auth/Authenticate"] = [(code, f"etcdserver: {text}")]
             with pytest.raises(LogUnreachable, match=text):
@@ -259,7 +261,9 @@ async def test_a_changed_password_is_awaited(tmp_path: Path) -> None:
     file = tmp_path / "password"
     file.write_text("old")
     async with scripted() as etcd:
-        async with log_on(etcd.url, user="ada", password="old", password_file=str(file)) as log:
+        async with log_on(
+            etcd.url, etcd_user="ada", etcd_password="old", etcd_password_file=str(file)
+        ) as log:
             await log.end()
             file.unlink()
             etcd.failures["KV/Range"] = [(Status.UNAUTHENTICATED, INVALID_TOKEN)] * 2
@@ -281,7 +285,7 @@ async def test_a_changed_password_is_awaited(tmp_path: Path) -> None:
 )
 async def test_a_recreated_user_is_awaited(failures: list[tuple[grpc.StatusCode, str]]) -> None:
     """A running replica retries while its user changes, also if a new token is outdated at once."""
-    async with scripted() as etcd, log_on(etcd.url, user="ada", password="x") as log:
+    async with scripted() as etcd, log_on(etcd.url, etcd_user="ada", etcd_password="x") as log:
         etcd.failures["KV/Txn"] = [(Status.RESOURCE_EXHAUSTED, NO_SPACE)] * 2
         with pytest.raises(LogFull):
             await log.append("a", 0, b"")
@@ -293,7 +297,7 @@ async def test_a_recreated_user_is_awaited(failures: list[tuple[grpc.StatusCode,
 
 async def test_a_token_is_renewed() -> None:
     """When etcd no longer knows the token, the user logs in again transparently."""
-    async with scripted() as etcd, log_on(etcd.url, user="ada", password="x") as log:
+    async with scripted() as etcd, log_on(etcd.url, etcd_user="ada", etcd_password="x") as log:
         await log.end()
         etcd.failures["KV/Range"] = [(Status.UNAUTHENTICATED, INVALID_TOKEN)] * 2
         assert [*await asyncio.gather(log.end(), log.end())] == [0, 0]
@@ -321,7 +325,7 @@ async def test_a_blocked_event_loop_causes_no_timeout() -> None:
 
 async def test_a_wrong_password_is_reported() -> None:
     """A wrong password is reported, and an etcd without users needs none."""
-    async with scripted() as etcd, log_on(etcd.url, user="ada", password="x") as log:
+    async with scripted() as etcd, log_on(etcd.url, etcd_user="ada", etcd_password="x") as log:
         wrong = "etcdserver: authentication failed, invalid user ID or password"
         etcd.failures["Auth/Authenticate"] = [
             (Status.INVALID_ARGUMENT, wrong),

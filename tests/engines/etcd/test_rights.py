@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from coordinator.config import Config
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.shared.core.ports import (
     WINDOW,
     LogRefused,
@@ -56,9 +56,15 @@ async def root(server: EtcdServer) -> AsyncIterator[Administrator]:
         yield made
 
 
-def settings_of(server: EtcdServer, user: str = "replica", password: str = "r") -> EtcdSettings:
+def settings_of(server: EtcdServer, user: str = "replica", password: str = "r") -> Config:
     """Give what a replica is told."""
-    return EtcdSettings((server.url,), PREFIX, user=user, password=password, takes_faulty=True)
+    return Config(
+        etcd_endpoints=(server.url,),
+        etcd_prefix=PREFIX,
+        etcd_user=user,
+        etcd_password=password,
+        etcd_allow_faulty=True,
+    )
 
 
 async def test_rights_on_the_prefix_are_enough(server: EtcdServer, root: Administrator) -> None:

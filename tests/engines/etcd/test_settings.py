@@ -7,29 +7,30 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.engines.etcd.settings import EtcdSettings
+from coordinator.config import Config
+from coordinator.engines.etcd.settings import problems, tls_context
 from tests.support.certificates import Authority
 
-GOOD = EtcdSettings(("http://127.0.0.1:2379",), "/coordinator/")
+GOOD = Config(etcd_endpoints=("http://127.0.0.1:2379",), etcd_prefix="/coordinator/")
 
 
 @pytest.mark.parametrize(
     ("change", "problem"),
     [
-        ({"endpoints": ()}, "--etcd-endpoints: at least one"),
-        ({"endpoints": ("db:2379",)}, "--etcd-endpoints db:2379: expected http://HOST:PORT"),
-        ({"ca_file": __file__}, "--etcd-endpoints http://127.0.0.1:2379: https is needed"),
-        ({"prefix": "/coordinator"}, "--etcd-prefix /coordinator: "),
-        ({"prefix": ""}, "--etcd-prefix : "),
-        ({"prefix": "/a b/"}, "--etcd-prefix /a b/: "),
-        ({"user": "ada"}, "--etcd-user ada: needs a password"),
-        ({"password": "x"}, "COORDINATOR_ETCD_PASSWORD: needs --etcd-user"),
+        ({"etcd_endpoints": ()}, "--etcd-endpoints: at least one"),
+        ({"etcd_endpoints": ("db:2379",)}, "--etcd-endpoints db:2379: expected http://HOST:PORT"),
+        ({"etcd_cacert": __file__}, "--etcd-endpoints http://127.0.0.1:2379: https is needed"),
+        ({"etcd_prefix": "/coordinator"}, "--etcd-prefix /coordinator: "),
+        ({"etcd_prefix": ""}, "--etcd-prefix : "),
+        ({"etcd_prefix": "/a b/"}, "--etcd-prefix /a b/: "),
+        ({"etcd_user": "ada"}, "--etcd-user ada: needs a password"),
+        ({"etcd_password": "x"}, "COORDINATOR_ETCD_PASSWORD: needs --etcd-user"),
     ],
 )
 def test_every_problem_names_flag_and_rule(change: dict[str, object], problem: str):
     """Invalid settings are refused before anything is dialled."""
-    assert GOOD.problems() == []
-    (found,) = dataclasses.replace(GOOD, **change).problems()  # type: ignore[arg-type]
+    assert list(problems(GOOD)) == []
+    (found,) = problems(dataclasses.replace(GOOD, **change))  # type: ignore[arg-type]
     assert found.startswith(problem)
 
 
@@ -38,21 +39,23 @@ def test_certificate_files_are_validated(tmp_path: Path):
     flag."""
     cert, key = Authority(tmp_path).issue("replica")
     good = dataclasses.replace(
-        GOOD, endpoints=("https://db:2379",), ca_file=cert, cert_file=cert, key_file=key
+        GOOD, etcd_endpoints=("https://db:2379",), etcd_cacert=cert, etcd_cert=cert, etcd_key=key
     )
-    assert good.problems() == []
-    assert dataclasses.replace(good, key_file="").problems() == [
+    assert list(problems(good)) == []
+    assert list(problems(dataclasses.replace(good, etcd_key=""))) == [
         "--etcd-cert and --etcd-key must be set together"
     ]
-    assert dataclasses.replace(good, ca_file="gone.pem").problems() == [
+    assert list(problems(dataclasses.replace(good, etcd_cacert="gone.pem"))) == [
         "--etcd-cacert gone.pem: no such file"
     ]
     with pytest.raises(OSError, match=f"--etcd-cacert {__file__}: "):
-        dataclasses.replace(good, ca_file=__file__).context()
+        tls_context(dataclasses.replace(good, etcd_cacert=__file__))
     with pytest.raises(OSError, match=f"--etcd-cert {cert}, --etcd-key {cert}: "):
-        dataclasses.replace(good, key_file=cert).context()
+        tls_context(dataclasses.replace(good, etcd_key=cert))
 
 
 def test_the_password_is_not_shown():
     """The repr of the settings omits the password, so they may be printed."""
-    assert "hunter2" not in repr(dataclasses.replace(GOOD, user="ada", password="hunter2"))
+    assert "hunter2" not in repr(
+        dataclasses.replace(GOOD, etcd_user="ada", etcd_password="hunter2")
+    )

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.config import Config
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
+from coordinator.engines.etcd.settings import tls_context
 from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
 from tests.engines.shared_core.batches import insist
@@ -44,9 +45,16 @@ class Files:
         with open(self.cert, "r+b") as file:
             file.truncate(100)
 
-    def settings(self, server: EtcdServer) -> EtcdSettings:
+    def settings(self, server: EtcdServer) -> Config:
         """Give what a replica is told."""
-        return EtcdSettings((server.url,), "/log/", self.ca, self.cert, self.key, takes_faulty=True)
+        return Config(
+            etcd_endpoints=(server.url,),
+            etcd_prefix="/log/",
+            etcd_cacert=self.ca,
+            etcd_cert=self.cert,
+            etcd_key=self.key,
+            etcd_allow_faulty=True,
+        )
 
 
 @asynccontextmanager
@@ -78,14 +86,16 @@ async def test_mutual_tls_needs_the_authority_and_a_certificate(
         await log.close()
         other = Authority(tmp_path / "other")
         for wrong, reason in (
-            (replace(settings, ca_file=other.file), "its certificate is not trusted"),
-            (replace(settings, cert_file="", key_file=""), "TLS failed: .*certificate"),
+            (replace(settings, etcd_cacert=other.file), "its certificate is not trusted"),
+            (replace(settings, etcd_cert="", etcd_key=""), "TLS failed: .*certificate"),
         ):
             log = EtcdLog(wrong)
             with pytest.raises(LogRefused, match=reason):
                 await log.open()
             await log.close()
-        log = EtcdLog(EtcdSettings((server.url.replace("https", "http"),), "/log/"))
+        log = EtcdLog(
+            Config(etcd_endpoints=(server.url.replace("https", "http"),), etcd_prefix="/log/")
+        )
         with pytest.raises(LogUnreachable, match="should its URL be https[?]"):
             await log.open()
         await log.close()
@@ -95,7 +105,7 @@ async def test_a_certificate_names_the_user(tmp_path: Path, repository: Path) ->
     """The common name of a replica's certificate is its user: it needs no password."""
     async with secured(tmp_path, repository) as (server, files):
         settings = files.settings(server)
-        async with connected(server.port, ssl=settings.context()) as grpc:
+        async with connected(server.port, ssl=tls_context(settings)) as grpc:
             auth = "/etcdserverpb.Auth/"
             everything = {"permType": "READWRITE", "key": b"/log/", "range_end": b"/log0"}
             for name in ("root", "replica"):
@@ -108,7 +118,7 @@ async def test_a_certificate_names_the_user(tmp_path: Path, repository: Path) ->
         await log.open()
         assert (await log.append("a", 0, b"")).is_new
         await log.close()
-        other = EtcdLog(replace(settings, prefix="/other/"))
+        other = EtcdLog(replace(settings, etcd_prefix="/other/"))
         with pytest.raises(LogRefused, match="permission denied"):
             await other.open()
         await other.close()

@@ -43,7 +43,9 @@ async def make_log(
     logs = []
 
     def make(url: str = "", schema: str = "") -> PostgresLog:
-        log = PostgresLog(url or postgres.url, schema or request.node.name[:63])
+        log = PostgresLog(
+            url or postgres.url, schema or request.node.name[:63], allow_async_standbys=True
+        )
         logs.append(log)
         return log
 

@@ -26,7 +26,9 @@ async def running(pair: Pair, logs: int = 1) -> AsyncIterator[list[PostgresLog]]
     opened: list[PostgresLog] = []
     try:
         await pair.start()
-        opened = [PostgresLog(pair.url, "coordinator") for _ in range(logs)]
+        opened = [
+            PostgresLog(pair.url, "coordinator", allow_async_standbys=True) for _ in range(logs)
+        ]
         for log in opened:
             await log.open()
         yield opened

@@ -1,8 +1,10 @@
 """A log on hosts that refuse functions, do not sync, turn read-only, or are behind a bad link."""
 
 import asyncio
+import os
 import signal
-from contextlib import aclosing, suppress
+import subprocess
+from contextlib import ExitStack, aclosing, suppress
 
 import pytest
 
@@ -17,6 +19,7 @@ from tests.engines.postgres.servers import (
     url_at_port,
 )
 from tests.support.tcp_proxy import Proxy
+from tests.support.waiting import poll
 from tools.postgres import LocalPostgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(90)]
@@ -49,6 +52,7 @@ async def test_without_usable_timelines_every_restart_counts_as_a_failover(folde
                 await reached(make_log(server.url).open)
         log = PostgresLog(server.url, "hosted", allow_fsync_off=host == "neon")
         await reached(log.open)
+        assert log.is_synchronous == (host == "neon")  # Only the flag vouches for the storage.
         before = (await append_when_allowed(log, "a")).timeline
         assert not await reached(lambda: log.has_failed_over(before))
         server.stop(signal.SIGQUIT)
@@ -150,3 +154,50 @@ async def test_short_lived_replicas_do_not_pile_up_snapshots(postgres, make_log)
             await log.save_piece(name, number, b"x")
     left = "SELECT array_agg(DISTINCT name) FROM piled.snapshots"
     assert await administer(postgres, left) == ["c"]
+
+
+@pytest.mark.nightly
+async def test_only_a_standby_that_commits_do_not_wait_for_is_refused(folder):
+    """The role is an ordinary one, from which PostgreSQL hides the details of replication."""
+    pair = Pair(folder, is_synchronous=False)
+    primary = pair.primary
+
+    async def is_accepted(url):
+        log = PostgresLog(url, "coordinator")
+        try:
+            await log.open()
+        except LogRefused:
+            return False
+        finally:
+            await log.close()
+        return True
+
+    async def await_senders(count):
+        query = f"SELECT count(*) = {count} FROM pg_stat_replication WHERE state <> 'startup'"
+        await poll(lambda: administer(primary, query))
+
+    try:
+        await pair.start()
+        await await_senders(1)
+        assert not await is_accepted(primary.url)
+        await asyncio.to_thread(pair.standby.stop)
+        await asyncio.to_thread(primary.stop)
+        await asyncio.to_thread(primary.start, "wal_level=logical")
+        assert not await is_accepted(pair.url)
+        await administer(
+            primary, "SELECT pg_create_logical_replication_slot('a', 'pgoutput')::text"
+        )
+        backup = ["pg_basebackup", "-D", folder / "copy", "-c", "fast", "--max-rate=32k"]
+        subscriber = ["pg_recvlogical", "--start", "--slot=a", "-f", "-"]
+        subscriber += ["-o", "proto_version=1", "-o", "publication_names=a"]
+        with ExitStack() as stack:
+            for program, *arguments in (backup, subscriber):
+                command = [primary.programs / program, *arguments, "-d", primary.admin_url]
+                environment = os.environ | {"PGAPPNAME": "renamed"}
+                receiver = subprocess.Popen(command, env=environment, start_new_session=True)  # noqa: ASYNC220
+                stack.enter_context(receiver)
+                stack.callback(os.killpg, receiver.pid, signal.SIGKILL)
+            await await_senders(3)
+            assert await is_accepted(primary.url)
+    finally:
+        pair.stop()

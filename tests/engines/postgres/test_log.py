@@ -11,7 +11,7 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from coordinator.engines.postgres import open_log, wakeup
+from coordinator.engines.postgres import open_log
 from coordinator.engines.shared.core.ports import LogFull, LogRefused, LogRewound, LogUnreachable
 from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 from tests.engines.postgres.conftest import MakeLog
@@ -69,7 +69,7 @@ async def test_followers_are_notified_of_new_batches(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A batch reaches followers without polling."""
-    monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 3600.0)
+    monkeypatch.setattr("coordinator.engines.postgres.log.LISTENING_SECONDS", 3600.0)
     writer, reader = make_log(), make_log()
     await writer.open()
     await reader.open()
@@ -85,7 +85,7 @@ async def test_own_batches_reach_the_local_follower_at_once(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Batches that a replica appends consecutively reach its own follower at once, in order."""
-    monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 3600.0)
+    monkeypatch.setattr("coordinator.engines.postgres.log.LISTENING_SECONDS", 3600.0)
     log = make_log()
     await log.open()
     for position in range(1, 6):
@@ -101,7 +101,7 @@ async def test_a_lost_notification_loses_no_batch(
     make_log: MakeLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A follower also polls periodically, regardless of notifications."""
-    monkeypatch.setattr(wakeup, "LISTENING_SECONDS", 0.01)
+    monkeypatch.setattr("coordinator.engines.postgres.log.LISTENING_SECONDS", 0.01)
     writer, reader = make_log(), make_log()
     monkeypatch.setattr(writer, "_announce", lambda position: None)
     await writer.open()
@@ -233,7 +233,7 @@ async def test_a_password_may_change(postgres: LocalPostgres, tmp_path: Path) ->
     log = open_log(settings(url, postgres_password_file=str(file)))
     with pytest.raises(LogRefused, match=f'password authentication failed for user "{name}"'):
         await log.open()
-    file.write_bytes(f"{password}\r\n".encode("utf-16"))
+    file.write_bytes(f"{password}\r\n".encode("utf-8-sig"))
     await log.open()
     assert await log.end() == 0
     await log.close()

@@ -10,13 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from coordinator_sdk import Client, RetryPolicy
+from coordinator_sdk import Client
 from coordinator_sdk.errors import Compacted, NoSpace, OutcomeUnknown
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.engines.postgres.servers import Pair, put_back, take_no_changes
 from tests.releases.answers import ask
 from tools.postgres import LocalPostgres
 
+MAY_LOSE = ("--postgres-allow-async-standbys", "--skip-recovery-wait")
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(120)]
 
 
@@ -31,7 +32,7 @@ def replica(postgres: LocalPostgres, tmp_path: Path) -> Iterator[CoordinatorProc
 @pytest.fixture
 async def client(replica: CoordinatorProcess) -> AsyncIterator[Client]:
     """Connect to it."""
-    async with Client(replica.url, retry=RetryPolicy(deadline=30)) as made:
+    async with Client(replica.url) as made:
         yield made
 
 
@@ -82,7 +83,7 @@ async def test_a_new_client_can_read_from_a_read_only_database(
     async with AsyncExitStack() as stack:
         async with take_no_changes(postgres):
             await is_refused(client)
-            newcomer = Client(replica.url, retry=RetryPolicy(deadline=30))
+            newcomer = Client(replica.url)
             await stack.enter_async_context(newcomer)
             assert await value_of(newcomer, "before") == b"1"
         await newcomer.kv.put("after", b"3")
@@ -106,7 +107,7 @@ async def test_a_rolled_back_database_stops_the_replica(
 
 async def token_of(url: str) -> int:
     """Take a lock once, and return its fencing token."""
-    async with Client(url, retry=RetryPolicy(deadline=30)) as client:
+    async with Client(url) as client:
         async with client.locks.lock("prices", ttl=2) as lock:
             return lock.token
 
@@ -117,10 +118,10 @@ async def test_tokens_rise_across_failovers(folder: Path, tmp_path: Path) -> Non
     pair = Pair(folder, is_synchronous=False)
     try:
         await pair.start()
-        options = ["--engine=postgres", f"--postgres-url={pair.url}"]
+        options = ["--engine=postgres", f"--postgres-url={pair.url}", *MAY_LOSE]
         with CoordinatorProcess(tmp_path / "replica", options=options) as replica:
             async with (
-                Client(replica.url, retry=RetryPolicy(deadline=30)) as client,
+                Client(replica.url) as client,
                 client.locks.lock("held", ttl=60) as lock,
             ):
                 before = (await client.kv.put("key", b"1")).revision
@@ -150,9 +151,9 @@ async def test_readers_drop_what_a_failover_lost(folder: Path, tmp_path: Path) -
     pair = Pair(folder, is_synchronous=False)
     try:
         await pair.start()
-        options = ["--engine=postgres", f"--postgres-url={pair.url}"]
+        options = ["--engine=postgres", f"--postgres-url={pair.url}", *MAY_LOSE]
         with CoordinatorProcess(tmp_path / "replica", options=options) as replica:
-            async with Client(replica.url, retry=RetryPolicy(deadline=30)) as client:
+            async with Client(replica.url) as client:
                 await client.kv.put("key", b"kept")
                 await asyncio.to_thread(pair.primary.stop)  # It sends all WAL first.
                 await pair.promote()

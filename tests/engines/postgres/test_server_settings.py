@@ -14,8 +14,7 @@ SOUND = ServerSettings(
     fsync="on",
     full_page_writes="on",
     isolation="read committed",
-    synchronous_commit="on",
-    synchronous_standbys="",
+    is_synchronous=False,
     standbys=0,
 )
 
@@ -30,6 +29,7 @@ def test_default_server_settings_are_accepted() -> None:
     [
         ({"version": 14}, "15 or newer"),
         ({"fsync": "off"}, "turn it on"),
+        ({"standbys": 1}, "--postgres-allow-async-standbys"),
         ({"isolation": "serializable"}, "default_transaction_isolation = 'read committed'"),
     ],
 )
@@ -39,16 +39,13 @@ def test_settings_that_break_a_guarantee_are_refused(change: dict[str, Any], rea
     assert reason in refusal
 
 
-@pytest.mark.parametrize(
-    ("change", "reason"),
-    [
-        ({"full_page_writes": "off"}, "full_page_writes"),
-        ({"standbys": 1}, "synchronous_standby_names"),
-        ({"synchronous_standbys": "*", "synchronous_commit": "local"}, "synchronous_commit"),
-    ],
-)
-def test_settings_that_weaken_a_guarantee_are_reported(change: dict[str, Any], reason: str) -> None:
-    """Settings that lose writes in a failover are allowed, and reported."""
-    (warning,) = warnings(replace(SOUND, **change))
-    assert reason in warning
-    assert warnings(replace(SOUND, standbys=2, synchronous_standbys="*")) == []
+def test_standbys_are_accepted_if_commits_wait_or_a_flag_says_so() -> None:
+    """A second host counts as a standby, even while it is not connected."""
+    assert refusals(SOUND, hosts=2)
+    assert refusals(replace(SOUND, standbys=2, is_synchronous=True), hosts=3) == []
+    assert refusals(replace(SOUND, standbys=1), hosts=2, allow_async_standbys=True) == []
+
+
+def test_torn_pages_are_reported() -> None:
+    (warning,) = warnings(replace(SOUND, full_page_writes="off"))
+    assert "full_page_writes" in warning

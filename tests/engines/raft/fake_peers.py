@@ -86,6 +86,7 @@ class One:
             is_idle=lambda: False,
             schedule=lambda: self.turns.append(None),
             on_refused=self.refusals.append,
+            on_foreign=lambda hello: "",
             on_failure=self.failures.append,
             **others,
         )

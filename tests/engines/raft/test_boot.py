@@ -13,13 +13,14 @@ from coordinator.domains import DOMAINS
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
-from coordinator.node.membership.bootstrap import CannotJoin, Origin
+from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.storage.errors import (
     DirectoryForeign,
     DirectoryInUse,
     SchemaTooNew,
     StateDamaged,
+    StorageDamaged,
 )
 from coordinator_sdk.protocol.kv import Delete, Put
 from tests.node.installing import MemoryDirectory, MemoryEnvironment, Target
@@ -87,6 +88,7 @@ async def test_interrupted_first_start_resumes(
                     _directory=directory,
                     _on_sync=times.observe,
                     create_identity=crash_now,
+                    refuse_if_contested=directory.refuse_if_contested,
                     close=directory.close,
                 ),
             )
@@ -212,8 +214,8 @@ async def test_lost_state_database_is_refused(tmp_path: Path):
     assert {name: after.get(name) for name in before} == before
 
 
-async def test_start_uses_a_database_that_is_ahead_of_the_log(tmp_path: Path):
-    """When the log has lost its tail, the member resumes from the database that is ahead of it."""
+async def test_a_log_that_ends_before_the_database_is_refused(tmp_path: Path):
+    """A single server cannot know how much more it had acknowledged than its database holds."""
     old, new, mixed = tmp_path / "old", tmp_path / "new", tmp_path / "mixed"
     async with running(new) as node:
         await node.execute(Put(b"a", b"1"))
@@ -221,14 +223,10 @@ async def test_start_uses_a_database_that_is_ahead_of_the_log(tmp_path: Path):
     async with running(new) as node:
         for number in range(50):
             await node.execute(Put(b"%d" % number, b"1"))
-        revision, term = node.revision, node.term
     mix(old, new, mixed)
-    async with running(mixed) as node:
-        assert node.revision == revision
-        assert node.term > term
-        await node.execute(Put(b"a", b"2"))
-    async with running(mixed) as node:
-        assert (value(node, b"a"), value(node, b"49")) == (b"2", b"1")
+    with pytest.raises(StorageDamaged, match="snapshot salvage"):
+        async with running(mixed):
+            pass
 
 
 @pytest.mark.slow
@@ -268,7 +266,7 @@ async def test_a_joiner_that_crashes_with_its_new_identity_stays_a_joiner(
     environment = MemoryEnvironment()
     create_identity = MemoryDirectory.create_identity
     with monkeypatch.context() as patch:
-        patch.setattr(boot, "find_origin", AsyncMock(return_value=origin))
+        patch.setattr(boot, "create_or_join", AsyncMock(return_value=origin))
         patch.setattr(
             MemoryDirectory,
             "create_identity",
@@ -277,5 +275,6 @@ async def test_a_joiner_that_crashes_with_its_new_identity_stays_a_joiner(
         with pytest.raises(Crash):
             await Target(tmp_path, environment).start()
     environment.files.crash()
-    with pytest.raises(CannotJoin, match="has not caught up"):
-        await Target(tmp_path, environment).start()
+    target = Target(tmp_path, environment)
+    await target.start()
+    assert (target.booted.identity.cluster_id, target.booted.machine.index) == (8, 0)

@@ -22,11 +22,13 @@ class Watched:
         self.group = Replicas(voters)
         self.core = core_of(self.group.by_id[id])
         self.heard: dict[int, int] = {}
+        self.polled: dict[int, int] = {}
         self.is_linked = True
         self.now_ms = self.slept_ms = 0
         self.leader_watch = LeaderWatch(
             self.core,
             self.heard,
+            self.polled,
             is_linked=lambda member: self.is_linked,
             timeout_ms=TIMEOUT_MS,
             boottime_ns=lambda: 1_000_000 * (self.now_ms + self.slept_ms),
@@ -99,6 +101,20 @@ def test_a_single_member_is_never_leaderless():
     assert not alone.lost_at_ms
 
 
+@pytest.mark.parametrize(
+    ("poller", "ahead", "is_lost"), [(1, 1, True), (1, 0, False), (3, 1, False)]
+)
+def test_a_follower_is_leaderless_once_its_own_leader_polls(poller: int, ahead: int, is_lost: bool):
+    """The poll by which the leader was elected does not count, and neither does another's."""
+    follower = Watched(2)
+    follower.pass_ms(1000, 1)
+    follower.core.report_death(1)
+    follower.polled[poller] = follower.core.term + ahead
+    follower.pass_ms(100, poller)
+    assert follower.leader_watch.is_leaderless == is_lost
+    assert (follower.leader_watch.leaderless_ms >= 2 * TIMEOUT_MS) == is_lost
+
+
 def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
     """Clients are sent away two timeouts after the leader's last message, regardless of when the
     follower forgot the leader."""
@@ -112,6 +128,18 @@ def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
     follower.pass_ms(200)
     assert len(follower.lost_at_ms) == 1
     assert follower.leader_watch.is_leaderless
+
+
+def test_a_dead_leader_counts_as_silent_when_the_clients_are_sent_away():
+    """Its last frame arrives after the last tick at which it led."""
+    follower = Watched(2)
+    follower.pass_ms(1000, 1)
+    follower.heard[1] = follower.now_ms + 100
+    follower.is_linked = False
+    follower.core.report_death(1)
+    while not follower.lost_at_ms:
+        follower.pass_ms(100, 3)
+    assert follower.leader_watch.error.details["silent"] == [f"{1:016x}"]
 
 
 @pytest.mark.parametrize("gap_ms", [900, 1900])
@@ -164,7 +192,7 @@ def test_leaderless_time_includes_system_sleep():
 
 def test_a_new_member_counts_no_voters_and_does_not_speak_for_the_cluster():
     core = Mock(is_leader=False, lead=0, term=0, configuration=Mock(voters=[]))
-    watch = LeaderWatch(core, {}, is_linked=bool, timeout_ms=TIMEOUT_MS, boottime_ns=int)
+    watch = LeaderWatch(core, {}, {}, is_linked=bool, timeout_ms=TIMEOUT_MS, boottime_ns=int)
     watch.tick(0)
     watch.tick(3 * TIMEOUT_MS)
     assert watch.is_leaderless

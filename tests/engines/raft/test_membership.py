@@ -263,12 +263,8 @@ def test_a_transfer_to_a_silent_member_times_out():
     group.execute(Put(b"a", b"1"))
 
 
-async def test_a_transfer_can_be_awaited():
-    """An awaited transfer returns the new leader or raises."""
-    group = Replicas(3)
-    with pytest.raises(Conflict, match="bad leader transferee"):
-        await group.memberships[1].transfer_leadership(9)
-    assert await group.memberships[1].transfer_leadership(1) == 1
+def test_a_transfer_to_the_leader_succeeds_at_once():
+    assert transfer(Replicas(3), 1) == [1]
 
 
 def test_a_transfer_without_a_leader_fails():

@@ -12,6 +12,8 @@ from coordinator.engines.raft.exchange import (
     OTHER_CLUSTER,
     OTHER_DIRECTORY,
     REMOVED,
+    REPLACED,
+    RETURNS_MIN,
     TWO_PROCESSES,
 )
 from coordinator.node.peers import outbox as outbox_module
@@ -26,7 +28,7 @@ from coordinator.wire.peer import (
     Renewed,
     encode_frame,
 )
-from coordinator.wire.raft import Entry, Message, MessageType
+from coordinator.wire.raft import ConfState, Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Put
 from tests.engines.raft.fake_peers import CLUSTER, One
 from tests.replica.cores import core_of
@@ -331,11 +333,18 @@ def test_known_and_new_members_are_accepted():
     assert one.peers.admit(one.hello(member=9, directory=99)) == ""
 
 
+def test_a_single_server_admits_nobody():
+    """Its default peer port authenticates nobody, and it cannot lag behind an added member."""
+    one = One()
+    one.replica.machine.conf_state = ConfState(voters=(1,))
+    assert one.peers.admit(one.hello(member=9, directory=99))
+
+
 def test_two_processes_of_one_member_are_detected():
     """A process that keeps reconnecting after a later one has connected as the same member is
     refused: both are running with that member's data."""
     one = One()
-    for run in (1, 2, 2, 3, 2, 3):
+    for run in (1, 2, 2, 3, *(2, 3) * RETURNS_MIN):
         assert one.peers.admit(one.hello(incarnation=run)) == ""
     for _ in range(2):
         assert one.peers.admit(one.hello(incarnation=2)).startswith(TWO_PROCESSES)
@@ -343,9 +352,9 @@ def test_two_processes_of_one_member_are_detected():
 
 
 def test_a_late_hello_does_not_replace_the_newer_process():
-    """The hello of a process that has ended may arrive after its successor's."""
+    """Several hellos of a process that has ended may arrive after its successor's."""
     one = One()
-    for run in (2, 1, 2, 2, 3, 3):
+    for run in (2, 1, 2, 1, 1, 2, 1, 2, 2, 3, 3):
         assert one.peers.admit(one.hello(incarnation=run)) == ""
 
 
@@ -393,6 +402,16 @@ def test_a_refusal_of_this_member_is_fatal(kind: str):
     one = One()
     one.peers.refused(2, f"{kind}: member {1:016x} …")
     assert len(one.refusals) == 1
+
+
+def test_only_a_listed_member_can_report_a_recovery():
+    """A caller that this member does not know has chosen the address that answers."""
+    one = One()
+    reason = f"{REPLACED}: member {1:016x} …"
+    one.peers.refused(9, reason)
+    assert one.refusals == []
+    one.peers.refused(2, reason)
+    assert one.refusals == [reason]
 
 
 def test_other_refusals_are_only_logged():

@@ -27,12 +27,13 @@ class CuttableLog(MemoryLog):
     Attributes:
         is_cut: Whether nothing is answered.
         is_paused: Whether nothing new is read, though questions are answered.
+        is_read_only: Whether appends fail, though everything else is answered.
         loaded: How many pieces of snapshots were read.
     """
 
     def __init__(self, system: MemorySystem) -> None:
         super().__init__(system)
-        self.is_cut = self.is_paused = False
+        self.is_cut = self.is_paused = self.is_read_only = False
         self.loaded = 0
 
     def _answer(self, result: Result) -> Result:
@@ -51,6 +52,8 @@ class CuttableLog(MemoryLog):
     async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Any:
         """Append, unless it is cut, or has lost what the writer has read."""
         self._answer(None)
+        if self.is_read_only:
+            raise LogUnreachable("too many connections")
         if seen > self.system.end:
             raise LogRewound(f"the log ends at batch {self.system.end}, before {seen}")
         return await super().append(name, seen, data, timeline)

@@ -57,7 +57,7 @@ async def test_the_first_read_after_a_failover_waits_for_the_revision_jump(tmp_p
             await until(lambda: can_raise(node.machine), interval=0.01)
             system.timeline += 1
             assert await get(node, b"key") == b"kept"
-            assert len(node.keyspace.log.gaps) == failovers
+            assert len(node.keyspace.log.gaps) == 1 + failovers  # One is the cluster's start.
 
 
 async def test_a_state_ahead_of_the_same_timeline_stops_the_replica(tmp_path):

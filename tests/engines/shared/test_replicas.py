@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.engines.shared import log_watch
+from coordinator.engines.shared.core import order
 from coordinator.node.cluster_view import LogUnusable
 from coordinator_sdk.errors import Conflict, InvalidRequest, NoLeader
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove, MemberUpdate
@@ -130,7 +131,7 @@ async def test_moving_the_leader_is_refused(tmp_path: Path):
     """Moving the leader is refused, and the message says why."""
     async with replica(tmp_path / "a", MemoryLog(MemorySystem())) as node:
         answers: list[object] = []
-        node.cluster.membership.transfer(0, answers.append)
+        node.cluster.transfer(0, answers.append)
         assert isinstance(answers[0], Conflict)
         assert "every replica" in answers[0].message
 
@@ -157,6 +158,26 @@ async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
         log.is_cut = False
         monkeypatch.undo()
         await until(lambda: not node.cluster.leader_watch.is_leaderless, interval=0.001)
+        await put(node, b"key", b"3")
+
+
+@pytest.mark.medium
+async def test_a_replica_that_alone_cannot_write_releases_its_clients(tmp_path: Path, monkeypatch):
+    """It notices without a request of a client, and serves again once it can write."""
+    monkeypatch.setattr(order, "BEAT_MS", 100)
+    system = MemorySystem()
+    log = CuttableLog(system)
+    async with (
+        replica(tmp_path / "a", MemoryLog(system), name="a") as healthy,
+        replica(tmp_path / "b", log, name="b") as node,
+    ):
+        await put(node, b"key", b"1")
+        log.is_read_only = True
+        await until(lambda: node.serving.is_leaderless, interval=0.01)
+        await put(healthy, b"key", b"2")
+        monkeypatch.setattr(order, "BEAT_MS", 10**9)
+        log.is_read_only = False
+        await until(lambda: node.serving.is_serving, interval=0.01)
         await put(node, b"key", b"3")
 
 

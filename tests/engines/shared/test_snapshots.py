@@ -68,7 +68,7 @@ async def test_a_log_in_which_nothing_changes_stays_short(
     async def renew_until(node: Node, condition: Callable[[], bool]) -> None:
         while not condition():
             answer = asyncio.get_running_loop().create_future()
-            node.cluster.ask_leases([1], answer.set_result, ttl_only=False)
+            node.keepalive([1], answer.set_result)
             assert await answer == [0]
 
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
@@ -151,17 +151,17 @@ async def test_a_damaged_snapshot_is_refused(tmp_path: Path):
 async def test_a_backup_moves_a_cluster_to_a_shared_log(tmp_path: Path):
     """A Raft member's backup starts a cluster of replicas, above all earlier revisions."""
     async with running(tmp_path / "member") as member:
-        outcome = await member.execute(Put(b"key", b"value"))
+        await member.execute(Put(b"key", b"value"))
         await member.save_backup(tmp_path / "backup.db")
+        lost = await member.execute(Put(b"key", b"lost"))
     system = MemorySystem()
     restored = await restore_log(str(tmp_path / "backup.db"), MemoryLog(system), DOMAINS)
-    assert restored.revision > outcome.revision
     for name in ("a", "b"):
         async with replica(tmp_path / name, MemoryLog(system), name=name) as node:
             assert await get(node, b"key") == b"value"
             written = await node.execute(Put(b"other", b"value"))
             assert isinstance(written.result, PutResult)
-            assert written.revision > restored.revision
+            assert written.revision > max(restored.revision, lost.revision)
     with pytest.raises(LogUnusable, match="empty"):
         await restore_log(str(tmp_path / "backup.db"), MemoryLog(system), DOMAINS)
 

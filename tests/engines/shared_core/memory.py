@@ -129,6 +129,8 @@ class MemoryLog:
         """See `SharedLog.timeline`."""
         return self.system.timeline
 
+    is_synchronous = False
+
     async def has_failed_over(self, timeline: int) -> bool:
         """See `SharedLog.has_failed_over`."""
         return self.system.timeline > timeline

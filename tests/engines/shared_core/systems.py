@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
 
+from coordinator.config import Config
 from coordinator.engines.etcd.log import EtcdLog
-from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.postgres.log import PostgresLog
 from coordinator.engines.shared.core.ports import SharedLog
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
@@ -24,7 +24,9 @@ MakeLog = Callable[[str], SharedLog]
 
 def etcd_log(url: str, cluster: str) -> EtcdLog:
     """Give a replica its log in an etcd."""
-    return EtcdLog(EtcdSettings((url,), f"/contract/{cluster}/", takes_faulty=True))
+    return EtcdLog(
+        Config(etcd_endpoints=(url,), etcd_prefix=f"/contract/{cluster}/", etcd_allow_faulty=True)
+    )
 
 
 @contextlib.asynccontextmanager

@@ -203,7 +203,12 @@ class MemoryNetwork:
         self._attempt = 0
         self._refusals: dict[int, str] = {}
 
-    async def start(self, handler: PeerHandler, *, listens: bool = True) -> None:
+    @property
+    def redial_s(self) -> float:
+        """See `PeerNetwork.redial_s`."""
+        return self.switchboard.dial_seconds + 2 * REDIAL_SECONDS
+
+    async def start(self, handler: PeerHandler, *, is_optional: bool = False) -> None:
         """See `PeerNetwork.start`."""
         self.handler = handler
         self.switchboard.listen(self)

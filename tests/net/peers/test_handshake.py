@@ -251,7 +251,7 @@ async def test_an_inquiry_needs_no_membership(machine: Machine) -> None:
 async def test_an_inquiry_distinguishes_unreachable_from_refused(machine: Machine) -> None:
     """An inquiry distinguishes an absent member from one that refuses to answer."""
     one, two = await machine.member(1), await machine.member(2)
-    one.format = 7
+    two.format = 7
     with pytest.raises(PeerRefused, match="peer format 7"):
         await one.network.inquire(two.url)
     await two.network.close()

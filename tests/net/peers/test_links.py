@@ -22,9 +22,11 @@ from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.peers.traffic import Traffic
 from coordinator_sdk import reaching
+from coordinator_sdk.testing import free_port
 from tests.net.peers.handshake import HELLO, answer
 from tests.net.peers.member import HANGING_SECONDS, QUICK, Machine, RecordingPeer, connect, via
 from tests.sdk.addresses import resolved, silent
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio
 
@@ -378,6 +380,22 @@ async def test_an_address_taken_between_bind_and_start_is_reported(machine: Mach
     await first.start(one)
     with pytest.raises(CannotListenForPeers, match="--listen-peer-urls"):
         await second.start(one)
-    await second.start(one, listens=False)  # A single server then runs without its peer port.
     await second.close()
     await first.close()
+
+
+async def test_an_optional_port_that_is_in_use_opens_for_the_first_peer(machine: Machine) -> None:
+    """So two single servers can run on one machine, and the remaining one can still grow."""
+    one, port = await machine.member(1), free_port()
+
+    def is_open() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    network = StreamNetwork([Address("http", "127.0.0.1", port)])
+    with socket.create_server(("127.0.0.1", port)):
+        await network.start(one, is_optional=True)
+    assert not await asyncio.to_thread(is_open)
+    network.set_peers({2: [f"http://127.0.0.1:{free_port()}"]})
+    await until(is_open)
+    await network.close()

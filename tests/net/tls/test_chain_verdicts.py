@@ -161,16 +161,19 @@ def test_a_trusted_authority_with_the_name_of_its_root_can_be_revoked(revoked, t
     assert bool(ours.rejection_reason(connection)) == bool(revoked)
 
 
-def test_a_root_with_an_extension_that_cannot_be_parsed_is_a_root(tmp_path: Path) -> None:
-    root = Hierarchy(tmp_path).pairs["root"]
+@pytest.mark.parametrize("signer", ["root", "foreign"])
+def test_only_its_own_signature_makes_an_authority_a_root(tmp_path: Path, signer: str) -> None:
+    """Its extensions need not be readable."""
+    pairs = Hierarchy(tmp_path).pairs
+    root, key = pairs["root"], pairs[signer].key
     name, dates = root.certificate.subject, (datetime(2020, 1, 1), datetime(2120, 1, 1))
     builder = x509.CertificateBuilder(name, name, root.key.public_key(), 1, *dates)
     edi_party_name = bytes.fromhex("3007a505a1030c0161")
     odd = x509.UnrecognizedExtension(x509.ExtensionOID.SUBJECT_ALTERNATIVE_NAME, edi_party_name)
-    certificate = builder.add_extension(odd, critical=False).sign(root.key, hashes.SHA256())
+    certificate = builder.add_extension(odd, critical=False).sign(key, hashes.SHA256())
     with pytest.raises(x509.UnsupportedGeneralNameType):
         list(certificate.extensions)
-    assert is_root(certificate)
+    assert is_root(certificate) == (signer == "root")
 
 
 @each_row

@@ -9,13 +9,15 @@ import ssl
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from coordinator.config import ConfigError
-from coordinator.net.tls import chains
+from coordinator.net.tls import admission, chains
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.ports import TlsPort
 from tests.net.tls.authority import agree
@@ -117,6 +119,45 @@ def test_a_resumed_session_with_an_unknown_chain_is_refused(tmp_path: Path) -> N
     assert ours.rejection_reason(resumed)
     assert not ours.rejection_reason(first[0])
     assert not ours.rejection_reason(resumed)
+
+
+def test_an_expired_certificate_cannot_resume_its_session(tmp_path, monkeypatch):
+    company = Hierarchy(tmp_path)
+    ours, theirs = TlsCredentials(port_of(company)), company.client(*LEAF)
+    theirs.maximum_version = ssl.TLSVersion.TLSv1_2
+    first = agree(ours.server, theirs)
+    assert not ours.rejection_reason(first[0])
+    later = Mock(now=lambda zone: datetime.now(zone) + timedelta(days=6))
+    monkeypatch.setattr(admission, "datetime", later)
+    resumed, _ = agree(ours.server, theirs, session=first[1].session)
+    assert resumed.session_reused
+    assert "expired" in ours.rejection_reason(resumed)
+
+
+@pytest.mark.threat("use-of-revoked-access")
+async def test_a_dropped_authority_loses_its_connections_and_handshakes(tmp_path):
+    company = Hierarchy(tmp_path)
+    ca_file = company.bundle("root", "sibling")
+    ours = TlsCredentials(TlsPort("client", *company.identity("member"), ca_file=ca_file))
+
+    def handshake(*chain):
+        connection, _ = agree(ours.server, company.client(*chain))
+        return Mock(get_extra_info=lambda _: connection, is_closing=lambda: False)
+
+    def trust(*names):
+        Path(company.bundle(*names)).replace(ca_file)
+        ours.refresh()
+
+    direct, indirect, kept = handshake("former"), handshake(*LEAF), handshake("cousin")
+    assert [ours.admit(each) for each in (direct, indirect, kept)] == [""] * 3
+    unfinished = [handshake("former"), handshake("former")]
+    trust("foreign", "root", "sibling")
+    assert not any(each.abort.called for each in (direct, indirect, kept))
+    assert not ours.admit(unfinished[0])
+    trust("foreign", "sibling")
+    assert [each.abort.called for each in (direct, indirect, kept)] == [True, True, False]
+    assert ours.admit(unfinished[1])
+    assert not ours.admit(handshake("cousin"))
 
 
 def test_only_a_list_needs_a_python_that_reveals_chains(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import logging
 import os
+import textwrap
 from collections.abc import Callable
 from pathlib import Path
 
@@ -29,16 +30,26 @@ def refused(port: TlsPort) -> str:
     return str(caught.value)
 
 
-def test_utf16_and_indented_pem_files_are_accepted(tmp_path: Path) -> None:
-    """A member accepts certificates, keys and authorities that are in UTF-16 or indented."""
+def test_pem_files_may_be_saved_by_notepad(tmp_path: Path) -> None:
+    """A member accepts certificates, keys and authorities with a byte order mark and CRLF."""
     authority = Authority(tmp_path)
     certificate, key = authority.issue("one")
-    for path in (certificate, authority.file):
-        Path(path).write_bytes(Path(path).read_text().replace("\n", "\r\n").encode("utf-16"))
-    Path(key).write_text(Path(key).read_text().replace("\n", "\n  "))
+    for path in (certificate, key, authority.file):
+        Path(path).write_text(Path(path).read_text(), "utf-8-sig", newline="\r\n")
     port = authority.port("peer", (certificate, key))
     credentials = TlsCredentials(port)
     agree(credentials.server, credentials.client)
+
+
+@pytest.mark.parametrize(("indent", "encoding"), [("  ", "utf-8"), ("", "utf-16")])
+def test_no_authority_of_a_file_is_skipped(tmp_path: Path, indent: str, encoding: str) -> None:
+    """OpenSSL would read the first authority, and ignore the one that was appended."""
+    authority = Authority(tmp_path)
+    port = authority.port("peer", authority.issue("one"))
+    file = Path(authority.file)
+    appended = textwrap.indent(file.read_text(), indent).encode(encoding)
+    file.write_bytes(file.read_bytes() + appended)
+    assert f"{file}: cannot be read" in refused(port)
 
 
 def encrypted(authority: Authority, key: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import ssl
 import stat
 from pathlib import Path
@@ -180,15 +179,18 @@ def test_renewal_adds_a_machine_under_the_same_authorities(tmp_path: Path) -> No
         ("drop-ca", "host client days ca-days force"),
     ],
 )
-def test_an_unused_flag_gets_a_warning(
+def test_an_unused_flag_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], verb: str, ignored: str
 ) -> None:
-    """The command succeeds, and names each unused flag, even one that has its default value."""
+    """Each unused flag is refused, even with its default value; --force never is."""
     assert main(["certs", "--dir", str(tmp_path)]) == 0
     assert capsys.readouterr().err == ""
     flags = ["--host=db4", "--client=client", "--days=365", "--ca-days=3650", "--force"]
-    assert main(["certs", verb, "--dir", str(tmp_path), *flags]) == 0
-    assert re.findall(r"--([\w-]+) is ignored", capsys.readouterr().err) == ignored.split()
+    unused = [flag for flag in flags[:-1] if flag[2:].partition("=")[0] in ignored.split()]
+    command = ["certs", verb, "--dir", str(tmp_path), *(set(flags) - set(unused))]
+    for flag in unused:
+        assert main([*command, flag]) == 128
+    assert main(command) == 0
 
 
 @pytest.mark.medium

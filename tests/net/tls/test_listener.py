@@ -8,13 +8,16 @@ import select
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import uvloop
 
-from coordinator.net.tls.listener import HANDSHAKES_PER_TURN
+from coordinator.net.tls import listener
+from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, OVERDUE_SECONDS
 from coordinator_sdk import TLS
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._connection.tls import TlsContexts
@@ -225,15 +228,75 @@ def test_a_client_that_has_left_costs_no_handshake(tmp_path: Path, run) -> None:
     run(scene())
 
 
+def hold_turns(one: ListeningPort) -> asyncio.Queue[Callable[[], None]]:
+    """Return a queue of the listener's turns, which then run only when the test calls them."""
+    turns, start = asyncio.Queue[Callable[[], None]](), one.listener._start_handshakes
+    one.listener._start_handshakes = lambda *args: turns.put_nowait(partial(start, *args))
+    return turns
+
+
+def test_only_a_starved_loop_starts_fewer_handshakes(tmp_path: Path, run, monkeypatch) -> None:
+    """A turn's processor time and duration are given, in milliseconds, with what it starts."""
+    busy, after_a_stop, starved_and_busy = (5, 20, HANDSHAKES_PER_TURN), (2, 2, 1), (25, 800, 2)
+    rows = [
+        busy,
+        busy,
+        (2, 200, 1),
+        after_a_stop,
+        starved_and_busy,
+        (100, 100, HANDSHAKES_PER_TURN),
+    ]
+    clocks = Mock(**{"monotonic.return_value": 0, "thread_time.return_value": 0})
+    monkeypatch.setattr(listener, "time", clocks)
+
+    async def scene() -> None:
+        async with listening(tmp_path, pending_max=200) as one:
+            turns, clients = hold_turns(one), greeted(one, 30)
+            await until(lambda: len(one.listener._queue) == len(clients))
+            for cpu_ms, turn_ms, started in rows:
+                clocks.thread_time.return_value += cpu_ms / 1000
+                clocks.monotonic.return_value += turn_ms / 1000
+                before = len(one.listener._queue)
+                (await turns.get())()
+                assert before - len(one.listener._queue) == started
+            for client in clients:
+                client.close()
+
+    run(scene())
+
+
+@pytest.mark.parametrize(("waited", "first"), [(0, 0), (OVERDUE_SECONDS + 1, -1)])
+def test_a_long_queue_is_served_newest_first(tmp_path: Path, run, waited: float, first: int):
+    """The newest client arrives while others wait, and the oldest may be about to give up."""
+
+    async def scene() -> None:
+        async with listening(tmp_path, pending_max=200) as one:
+            turns = hold_turns(one)
+            clients = greeted(one, 1)
+            await until(lambda: len(one.listener._queue) == 1)
+            clients += greeted(one, 8)
+            await until(lambda: len(one.listener._queue) == 9)
+            clients += greeted(one, 1)
+            await until(lambda: len(one.listener._queue) == 10)
+            for pending in one.listener._queue:
+                pending.accepted_at = asyncio.get_running_loop().time() - waited
+            (await turns.get())()
+            ends = [clients[0], clients[-1]]
+            await until(lambda: select.select(ends, [], [], 0)[0])
+            assert select.select(ends, [], [], 0)[0] == [ends[first]]
+            for client in clients:
+                client.close()
+
+    run(scene())
+
+
 @pytest.mark.parametrize("pending_max", [100, 10])
 def test_a_client_without_a_member_overtakes_waiting_standbys(tmp_path, run, pending_max) -> None:
     """If there is no room for it, a standby gives way."""
 
     async def scene() -> None:
-        turns = asyncio.Queue[Callable[[], None]]()
         async with listening(tmp_path, pending_max=pending_max) as one:
-            start_handshakes = one.listener._start_handshakes
-            one.listener._start_handshakes = lambda: turns.put_nowait(start_handshakes)
+            turns = hold_turns(one)
             contexts = TlsContexts(TLS(ca=one.authority.file)).for_standbys
             standbys = greeted(one, 10, contexts.context(parse_endpoint("https://localhost")))
             await until(lambda: len(one.listener._standbys) == 10)

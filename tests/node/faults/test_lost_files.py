@@ -1,10 +1,9 @@
 """A running member whose files are deleted, moved, replaced or truncated."""
 
 import asyncio
-import json
 import shutil
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -35,11 +34,19 @@ async def lost_file(node: Node) -> str | None:
     return await member.directory.lost_file(member.log, member.store)
 
 
-async def settle(node: Node, identity: Path) -> None:
-    """Wait for the files that a new member writes, because those writes would notice a loss."""
-    await until(lambda: json.loads(identity.read_bytes())["format"] == FORMAT)
-    if identity.parent.name == "log":
-        await until(identity.with_name("spare").exists)
+async def record_format(node: Node) -> None:
+    """Wait for the end of that write, which continues after the new file has become visible."""
+    await until(lambda: node._booted.directory.format == FORMAT)
+    await node.cluster._upgrade.settle()
+
+
+@asynccontextmanager
+async def settled(path: Path) -> AsyncIterator[Node]:
+    """Run a new member that has written its files, because those writes would notice a loss."""
+    async with running(path) as node:
+        await record_format(node)
+        await until(lambda: node._booted.log._syncs.log.has_spare)
+        yield node
 
 
 async def assert_stops(node: Node, path: Path) -> None:
@@ -70,8 +77,7 @@ async def test_a_member_without_its_directory_stops_serving(
 ):
     """Whether or not it writes, the member notices the loss and acknowledges nothing afterwards."""
     path = tmp_path / "data"
-    async with running(path) as node:
-        await settle(node, path / "log" / "identity")
+    async with settled(path) as node:
         if is_busy:
             node.on_tick.append(lambda: node.propose(Put(b"a", b"1"), done=lambda outcome: None))
         lose(path)
@@ -86,9 +92,8 @@ async def test_a_write_that_meets_the_loss_stops_the_member_only_after_the_retur
     """Starting a segment needs the directory. A restart is harmless once that is back."""
     path, moved = tmp_path / "data", tmp_path / "moved"
     outcomes: list[Outcome] = []
-    async with running(path) as node:
+    async with settled(path) as node:
         await put(node, b"a", b"1")
-        await until(lambda: node._booted.directory.format == FORMAT)
         segment_bytes = only_file(path, "log/*.log").stat().st_size
         path.rename(moved)
         for _ in range(5):
@@ -107,7 +112,7 @@ async def test_a_write_that_meets_the_loss_stops_the_member_only_after_the_retur
 async def test_a_lost_database_is_saved_and_never_created_again(tmp_path: Path):
     """A backup works even if no idle connection is left."""
     path = tmp_path / "data"
-    async with running(path) as node, AsyncExitStack() as readers:
+    async with settled(path) as node, AsyncExitStack() as readers:
         await put(node, b"a", b"1")
         store = node._booted.store
         while store._engine.pool.checkedin():
@@ -122,7 +127,7 @@ async def test_a_lost_database_is_saved_and_never_created_again(tmp_path: Path):
 async def test_a_graceful_restart_repairs_a_lost_write_ahead_file(tmp_path: Path):
     """The advice for ``state.db-wal`` works: both the backup and the restart keep the writes."""
     path = tmp_path / "data"
-    async with running(path) as node:
+    async with settled(path) as node:
         await put(node, b"a", b"1")
         (path / "state.db-wal").unlink()
         await until_out_of_service(node)
@@ -133,7 +138,7 @@ async def test_a_graceful_restart_repairs_a_lost_write_ahead_file(tmp_path: Path
 
 async def test_a_copy_does_not_undo_a_truncation(tmp_path: Path):
     """The copy lacks the writes that followed it."""
-    async with running(tmp_path) as node:
+    async with settled(tmp_path) as node:
         segment = only_file(tmp_path, "log/*.log")
         copy = segment.read_bytes()
         await put(node, b"a", b"1")
@@ -147,7 +152,7 @@ async def test_a_copy_does_not_undo_a_truncation(tmp_path: Path):
 @pytest.mark.parametrize("pattern", ["log/*.log", "state.db", "state.db-wal"])
 async def test_the_loss_of_one_open_file_is_found(tmp_path: Path, pattern: str, is_replaced: bool):
     """Another file of the same name does not hide the loss."""
-    async with running(tmp_path) as node:
+    async with settled(tmp_path) as node:
         assert await lost_file(node) is None
         path = only_file(tmp_path, pattern)
         path.unlink()
@@ -158,8 +163,7 @@ async def test_the_loss_of_one_open_file_is_found(tmp_path: Path, pattern: str, 
 
 async def test_closed_files_count_if_a_restart_needs_them(tmp_path: Path):
     """The identity and a full segment are needed, but the lock file is not."""
-    async with running(tmp_path) as node:
-        await settle(node, tmp_path / "log" / "identity")
+    async with settled(tmp_path) as node:
         first = only_file(tmp_path, "log/*.log")
         node._persistence.pin("test", 0)
         for _ in range(5):
@@ -173,7 +177,7 @@ async def test_closed_files_count_if_a_restart_needs_them(tmp_path: Path):
 
 async def test_a_database_that_a_snapshot_replaces_is_not_lost(tmp_path: Path):
     """The files of a closed database may go."""
-    async with running(tmp_path) as node:
+    async with settled(tmp_path) as node:
         await node._persistence.release()
         lose_state(tmp_path)
         assert await lost_file(node) is None
@@ -183,7 +187,7 @@ async def test_a_replica_stops_and_a_restart_repairs_it(tmp_path: Path):
     """A replica on a shared log loses no write with its directory."""
     path, system = tmp_path / "data", MemorySystem()
     async with replica(path, MemoryLog(system)) as node:
-        await settle(node, path / "replica")
+        await record_format(node)
         await put(node, b"a", b"1")
         assert await lost_file(node) is None
         shutil.rmtree(path)
@@ -207,8 +211,7 @@ async def test_an_unreadable_directory_does_not_end_a_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     """A check that fails is no proof that the files are back."""
-    async with running(tmp_path) as node:
-        await settle(node, tmp_path / "log" / "identity")
+    async with settled(tmp_path) as node:
         segment = only_file(tmp_path, "log/*.log")
         segment.unlink()
         await until_out_of_service(node)

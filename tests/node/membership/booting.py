@@ -3,6 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
@@ -10,6 +11,7 @@ from coordinator.engines.raft import boot
 from coordinator.engines.raft.boot import Booted
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership.bootstrap import Inquire
+from coordinator.wire.peer_description import FORMAT, PeerDescription, encode_description
 from tests.node.running import config as lone_config
 
 URLS = {"a": "http://127.0.0.1:11", "b": "http://127.0.0.1:12", "c": "http://127.0.0.1:13"}
@@ -28,9 +30,26 @@ def config(path: Path, name: str = "a", **changes: Any) -> Config:
     return replace(made, **changes)
 
 
-async def booted(config: Config, inquire: Inquire | None = None) -> Booted:
+async def nobody_has_data(url: str) -> bytes:
+    """Answer as a member that is waiting for this one to create the cluster."""
+    return encode_description(PeerDescription(FORMAT, 0, 0, []))
+
+
+class Scripted(SystemEnvironment):
+    """The real machine, with a network on which nobody calls and a function gives the answers."""
+
+    def __init__(self, inquire: Inquire) -> None:
+        super().__init__()
+        self._network = AsyncMock(inquire=inquire, redial_s=0.0)
+
+    def open_network(self, config: Config) -> Any:
+        """Return that network."""
+        return self._network
+
+
+async def booted(config: Config, inquire: Inquire = nobody_has_data) -> Booted:
     """Open a member without running it."""
-    return await boot.boot(config, DOMAINS, SystemEnvironment(), lambda *_: None, inquire)
+    return await boot.boot(config, DOMAINS, Scripted(inquire), lambda *_: None)
 
 
 async def closed(member: Booted) -> Booted:

@@ -1,16 +1,15 @@
 """Bootstrapping a member: as an initial member, by joining later, or being refused."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from coordinator.config import Config, ConfigError
+from coordinator.config import Config, ConfigError, resolve
 from coordinator.engines.raft import boot
 from coordinator.node.membership import bootstrap
-from coordinator.node.membership.bootstrap import CannotJoin, Inquire, Origin, join
+from coordinator.node.membership.bootstrap import Inquire
 from coordinator.node.membership.initial_cluster import InitialCluster
 from coordinator.storage.errors import DirectoryForeign, StateDamaged
 from coordinator.wire.peer_description import (
@@ -26,25 +25,18 @@ from tests.node.running import config as lone_config
 from tests.node.running import copied, lose_state
 from tests.replica.cores import core_of
 
-PARSED = InitialCluster.parse(CLUSTER, "t")
+VOTERS = tuple(sorted(map(InitialCluster.parse(CLUSTER, "t").member_id, URLS)))
 
 
 @pytest.mark.medium
-async def test_initial_members_start_with_the_same_configuration(tmp_path: Path):
-    """All initial members have the same cluster, configuration and member table, without contacting
-    each other."""
-    found = [await closed(await booted(config(tmp_path / name, name))) for name in URLS]
-    assert {one.identity.cluster_id for one in found} == {PARSED.cluster_id}
-    assert [one.identity.member_id for one in found] == list(PARSED.member_ids.values())
-    voters = tuple(sorted(PARSED.member_ids.values()))
+async def test_a_new_cluster_has_all_initial_members_and_a_random_id(tmp_path: Path):
+    """The same flags give the same members, but never the same cluster."""
+    found = [await closed(await booted(config(tmp_path / name))) for name in ("one", "two")]
+    assert found[0].identity.cluster_id != found[1].identity.cluster_id
     for one in found:
-        assert one.machine.conf_state == ConfState(voters=voters)
-        assert one.machine.members == found[0].machine.members
+        assert one.machine.conf_state == ConfState(voters=VOTERS)
         assert (one.machine.index, one.machine.term) == (boot.FIRST_INDEX, boot.FIRST_TERM)
-        assert not one.is_only_voter
-        assert one.machine.index != 0
-        assert set(one.peers) == set(voters) - {one.identity.member_id}
-    assert sorted(found[0].peers.values()) == [(URLS["b"],), (URLS["c"],)]
+        assert sorted(one.peers.values()) == [(URLS["b"],), (URLS["c"],)]
     names = {known.name: known.peer_urls for known in found[0].machine.members.values()}
     assert names == {name: [url] for name, url in URLS.items()}
 
@@ -87,7 +79,7 @@ async def test_an_interrupted_first_start_resumes(tmp_path: Path, monkeypatch: p
         with pytest.raises(RuntimeError):
             await booted(config(first))
     found = await closed(await booted(lone_config(copied(first, second))))
-    assert found.machine.conf_state.voters == tuple(sorted(PARSED.member_ids.values()))
+    assert found.machine.conf_state.voters == VOTERS
     assert len(found.machine.members) == 3
 
 
@@ -178,7 +170,7 @@ def answering(
         FORMAT,
         cluster,
         1,
-        [DescribedMember(member, "", [url], member == learner) for member, url in members],
+        [DescribedMember(member, "", [url], member == learner, False) for member, url in members],
     )
 
     async def inquire(url: str) -> bytes:
@@ -217,91 +209,17 @@ async def test_a_joining_member_gets_its_ids_from_a_peer(tmp_path: Path):
 
 @pytest.mark.slow
 async def test_a_joining_member_resumes_joining_after_a_restart(tmp_path: Path):
-    """A member that stopped before it received a snapshot asks again, and never bootstraps its own
-    cluster."""
-    inquire, asked = answering(MEMBERS)
+    """A member that stopped before it received a snapshot never creates a cluster of its own."""
+    inquire, _ = answering(MEMBERS)
     first = await closed(await booted(joining(tmp_path), inquire))
-    asked.clear()
-    again = await closed(await booted(joining(tmp_path), inquire))
-    assert again.identity == first.identity
-    assert again.machine.index == 0
-    assert asked
-    for flags in (lone_config(tmp_path), config(tmp_path, "c")):
-        with pytest.raises(CannotJoin, match="has not caught up"):
-            await booted(flags, inquire)
-    other, _ = answering([(1, URLS["a"]), (2, URLS["b"]), (4, URLS["c"])])
-    with pytest.raises(CannotJoin, match="empty data directory"):
-        await booted(joining(tmp_path), other)
+    for flags in (joining(tmp_path), lone_config(tmp_path), config(tmp_path, "c")):
+        again = await closed(await booted(flags))
+        assert again.identity == first.identity
+        assert again.machine.index == 0
 
 
 @pytest.mark.medium
-async def test_the_members_may_change_before_a_joining_member_restarts(tmp_path: Path):
-    """A member that stopped before it received a snapshot finds the current members, even if they
-    have changed."""
-    inquire, _ = answering(MEMBERS)
-    await closed(await booted(joining(tmp_path), inquire))
-    inquire, _ = answering([(1, URLS["a"]), (3, URLS["c"]), (5, "http://10.0.0.5:2380")])
-    again = await closed(await booted(joining(tmp_path), inquire))
-    assert again.peers == {1: (URLS["a"],), 5: ("http://10.0.0.5:2380",)}
-
-
-async def joined(members: Sequence[tuple[int, str]], tries_max: int = 2, name: str = "c") -> Origin:
-    inquire, _ = answering(members)
-    return await join(PARSED, name, inquire, pause_s=0, tries_max=tries_max)
-
-
-async def test_a_member_that_was_not_added_cannot_join():
-    """A member unknown to the cluster gets an error saying that it must be added first."""
-    with pytest.raises(CannotJoin, match="coordctl member add"):
-        await joined([(1, URLS["a"]), (2, URLS["b"])])
-
-
-async def test_flags_must_name_the_members_of_the_cluster():
-    """Flags that name other members than the cluster's are refused with etcd's message."""
-    with pytest.raises(CannotJoin, match="member count is unequal"):
-        await joined([*MEMBERS, (4, "http://127.0.0.1:14")])
-    with pytest.raises(CannotJoin, match="unmatched member while checking PeerURLs"):
-        await joined([MEMBERS[0], MEMBERS[2], (4, "http://127.0.0.1:14")])
-
-
-@pytest.mark.parametrize(
-    ("cluster", "member", "has_started"),
-    [(5, 3, True), (5, 3, None), (5, 9, False), (6, 3, False)],
-)
-async def test_outdated_flags_are_refused_unless_all_agree_that_the_member_is_new(
-    cluster: int, member: int, has_started: bool | None
-):
-    """An answer that lists it as new never outweighs one that does not; its sender may lag."""
-    new = DescribedMember(3, "", [URLS["c"]], False, False)
-    other = DescribedMember(member, "", [URLS["c"]], False, has_started)
-    answers = {
-        URLS["a"]: PeerDescription(FORMAT, 5, 1, [new]),
-        URLS["b"]: PeerDescription(FORMAT, cluster, 2, [other]),
-    }
-
-    async def inquire(url: str) -> bytes:
-        return encode_description(answers[url])
-
-    with pytest.raises(CannotJoin):
-        await join(PARSED, "c", inquire, pause_s=0)
-
-
-async def test_joining_fails_when_no_peer_answers():
-    """A joining member retries for a while, then reports each peer it asked and why that failed."""
-    asked: list[str] = []
-
-    async def inquire(url: str) -> bytes:
-        asked.append(url)
-        raise ConnectionRefusedError("nobody there")
-
-    with pytest.raises(CannotJoin) as refused:
-        await join(PARSED, "c", inquire, pause_s=0, tries_max=7)
-    assert len(asked) == 14
-    assert "could not retrieve cluster information from the given URLs" in str(refused.value)
-    assert f"{URLS['a']}: nobody there" in str(refused.value)
-
-
-async def test_joining_retries_until_a_peer_answers():
+async def test_joining_retries_until_a_peer_answers(tmp_path: Path):
     """A joining member that cannot get its ids yet asks again."""
     answers: list[Exception | bytes] = [
         ConnectionRefusedError("nobody there"),
@@ -319,16 +237,8 @@ async def test_joining_retries_until_a_peer_answers():
             return answer
         raise answer
 
-    origin = await join(PARSED, "c", inquire, pause_s=0)
-    assert (origin.member_id, answers) == (3, [])
-
-
-async def test_joining_requires_another_member():
-    """A member cannot join a cluster that lists only itself."""
-    alone = InitialCluster.parse(f"c={URLS['c']}", "t")
-    inquire, _ = answering(MEMBERS)
-    with pytest.raises(CannotJoin, match="no cluster to join"):
-        await join(alone, "c", inquire)
+    member = await closed(await booted(joining(tmp_path), inquire))
+    assert (member.identity.member_id, answers) == (3, [])
 
 
 @pytest.mark.medium
@@ -347,9 +257,11 @@ async def test_a_member_describes_its_cluster(tmp_path: Path):
     }
 
 
-def test_a_single_member_may_run_without_peers(tmp_path: Path):
-    """Only a member with default peer URLs and no peers may run without listening for peers."""
-    assert bootstrap.may_run_without_peers(lone_config(tmp_path), {})
-    assert not bootstrap.may_run_without_peers(lone_config(tmp_path), {2: (URLS["b"],)})
-    chosen = replace(lone_config(tmp_path), origins={"listen_peer_urls": "flag"})
-    assert not bootstrap.may_run_without_peers(chosen, {})
+@pytest.mark.parametrize(
+    ("flag", "is_default"),
+    [("name", True), ("listen-peer-urls", False), ("initial-advertise-peer-urls", False)],
+)
+def test_either_peer_flag_chooses_an_address(flag: str, is_default: bool):
+    """Only a server with neither flag starts without listening for a former cluster."""
+    settings = resolve({flag: "a" if is_default else "http://localhost:2380"}, {})
+    assert bootstrap.has_default_address(settings) == is_default

@@ -16,7 +16,7 @@ from coordinator.config import Config, ConfigError, resolve
 from coordinator.domains import apis
 from coordinator.net import lookups
 from coordinator.node.membership import discovery_client
-from coordinator.node.membership.bootstrap import find_origin
+from coordinator.node.membership.bootstrap import listed_members
 from coordinator.node.membership.discovery import (
     DiscoveryToken,
     discover,
@@ -79,9 +79,8 @@ async def test_three_members_find_each_other_by_token(client: Client):
     assert list(clusters[0].names_to_urls) == ["m3", "m1", "m2"]
     assert clusters[0].names_to_urls["m1"] == (url(1),)
     assert {str(one) for one in clusters} == {str(clusters[0])}
-    assert {one.cluster_id for one in clusters} == {clusters[0].cluster_id}
     registered = (await client.discovery.get(token)).members
-    assert {one.name: one.member for one in registered} == clusters[0].member_ids
+    assert all(one.member == clusters[0].member_id(one.name) for one in registered)
     with pytest.raises(DiscoveryRefused, match="the cluster of this token is complete: m3"):
         await start_member(discovery, 4)
 
@@ -138,7 +137,6 @@ async def test_both_forms_of_discovery_flags_give_the_same_cluster(
     one, other = await asyncio.gather(discover(by_url), discover(by_token))
     assert one is not None
     assert one == other
-    assert one.cluster_id == other.cluster_id
     assert await discover(Config()) is None
 
 
@@ -358,10 +356,7 @@ async def test_credentials_reach_neither_a_plain_network_nor_the_log(
 
 
 @pytest.mark.medium
-async def test_a_new_member_warns_that_it_ignores_etcds_member_list(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-):
-    """The variables that `member add` prints do not lead to a separate cluster silently."""
+async def test_etcds_member_list_does_not_stop_a_tools_own_member(monkeypatch: pytest.MonkeyPatch):
+    """`import-etcd` runs one, often on a host that exports etcd's variables."""
     monkeypatch.setenv("ETCD_INITIAL_CLUSTER", f"a={url(1)}")
-    await find_origin(Config(), lambda bits: 1, None)
-    assert "creates a separate cluster" in caplog.text
+    assert await listed_members(Config()) is None

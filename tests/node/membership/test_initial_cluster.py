@@ -26,11 +26,9 @@ def test_ids_do_not_depend_on_the_order():
     """Ids are the same in any order of members and URLs, and differ with another token."""
     cluster = InitialCluster.parse(TEXT, "t")
     turned = InitialCluster.parse(",".join(reversed(TEXT.split(","))), "t")
-    assert cluster.member_ids == turned.member_ids
-    assert cluster.cluster_id == turned.cluster_id
     other = InitialCluster.parse(TEXT, "u")
-    assert cluster.cluster_id != other.cluster_id
-    assert set(cluster.member_ids.values()).isdisjoint(other.member_ids.values())
+    for name in cluster.names_to_urls:
+        assert cluster.member_id(name) == turned.member_id(name) != other.member_id(name)
 
 
 def test_member_ids_are_those_of_etcd_but_positive():

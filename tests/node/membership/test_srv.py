@@ -54,8 +54,8 @@ async def test_all_members_derive_the_same_urls_and_ids():
         server.records[PLAIN] = LOOPBACK[::-1]
         other = await discover_srv(settings(2400), resolver)
     assert list(one.names_to_urls.values()) == list(other.names_to_urls.values())
-    assert one.cluster_id == other.cluster_id
-    one_origin, other_origin = founder(settings(2380), one), founder(settings(2400), other)
+    one_origin = founder(settings(2380), one, lambda bits: 1)
+    other_origin = founder(settings(2400), other, lambda bits: 1)
     assert one_origin.members == other_origin.members, "nothing of it depends on names"
     assert one_origin.member_id != other_origin.member_id
     assert one.member_id("me") == other.member_id("127.0.0.1:2380")
@@ -76,24 +76,16 @@ async def test_services_are_asked_in_order():
         ]
 
 
-@pytest.mark.parametrize("name", [PLAIN, "_etcd-server._tcp.db.test"])
-async def test_a_name_that_fails_does_not_hide_the_others(name: str) -> None:
-    """A name server failure for one name does not hide the records of the other names."""
-    async with name_server({name: LOOPBACK}) as server:
-        server.broken = {SECURE}
-        found = await discover_srv(settings(2390), Resolver([server.address]), retry_s=0)
-    assert len(found.names_to_urls) == 3
-
-
-async def test_a_brief_dns_failure_does_not_shrink_the_cluster() -> None:
-    """Records that a name server briefly fails to return are waited for, not left out."""
+async def test_a_dns_failure_does_not_shrink_the_cluster() -> None:
+    """Records that a name server keeps failing to return are waited for, not left out."""
     secure = Srv("127.0.0.1", 2480)
     async with name_server({PLAIN: LOOPBACK, SECURE: [secure]}) as server:
         server.broken = {SECURE}
         finding = asyncio.create_task(
             discover_srv(settings(2390), Resolver([server.address]), retry_s=0.001)
         )
-        await server.until_asked(1)
+        await server.until_asked(40)
+        assert not finding.done()
         server.broken = set()
         assert len((await finding).names_to_urls) == 4
 
@@ -247,7 +239,8 @@ async def test_discovery_retries_until_dns_answers(caplog: pytest.LogCaptureFixt
     (logged,) = [record.getMessage() for record in caplog.records]
     assert logged == (
         f"the SRV records of {SECURE} could not be looked up: "
-        f"127.0.0.1 port {server.address[1]} answers SERVFAIL; retrying"
+        f"127.0.0.1 port {server.address[1]} answers SERVFAIL; retrying "
+        "until DNS answers, or use --initial-cluster"
     )
 
 

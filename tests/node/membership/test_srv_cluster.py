@@ -29,7 +29,7 @@ runpy.run_module(module, run_name="__main__")
 @pytest.mark.slow
 async def test_three_members_find_each_other_through_dns(tmp_path: Path) -> None:
     """Members that know only a domain form one cluster, which coordctl finds by the domain too; one
-    member starts late, and one restarts."""
+    member restarts."""
     peers, clients = ([free_port() for _ in range(3)] for _ in "pc")
     records = {
         "_coordinator-server._tcp.db.test": [Srv("127.0.0.1", port) for port in peers],
@@ -46,12 +46,12 @@ async def test_three_members_find_each_other_through_dns(tmp_path: Path) -> None
             one.command = [*asking, "coordinator", "serve"]
             members.append(one)
             stack.callback(one.kill)
-        for one in members[:2]:
+        for one in members:
             one.spawn()
-        await asyncio.to_thread(members[0].wait_until_ready)
+        for one in members:
+            await asyncio.to_thread(one.wait_until_ready)
         async with Client(members[0].url) as client:
             await client.kv.put("app", "1")
-        await asyncio.to_thread(members[2].start)
         await asyncio.to_thread(members[1].kill)
         await asyncio.to_thread(members[1].start)
         words = ["--discovery-srv", "db.test", "member", "list"]

@@ -27,7 +27,7 @@ from coordinator.node.snapshots.restore import (
     restore_directory,
 )
 from coordinator.state.keyspace.records import SYSTEM
-from coordinator.state.machine.restore import REVISIONS_SKIPPED
+from coordinator.state.machine.restore import CLOCK_REVISION_MIN, REVISIONS_SKIPPED
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import (
     ArchiveDamaged,
@@ -48,12 +48,13 @@ from coordinator_sdk.errors import (
     OutcomeUnknown,
     SessionNotFound,
 )
-from coordinator_sdk.protocol.cluster import ClientRegister
+from coordinator_sdk.protocol.cluster import ClientRegister, MemberAdd
 from coordinator_sdk.protocol.elections import ElectionCampaign
 from coordinator_sdk.protocol.kv import Guard, LeaseGrant, LeaseRevoke, Put, Range
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
+from coordinator_sdk.testing import free_port
 from tests.node.running import config, copied, names, running, value
 from tests.support.stepped import state_of
 
@@ -111,8 +112,8 @@ async def test_keys_are_restored_and_sessions_are_not(tmp_path: Path):
     found = await restored(backup, tmp_path / "new")
     assert (found.identity.member_id, found.identity.cluster_id) == (1001, 2002)
     assert found.sessions_ended == 3
-    assert found.revision == revision + REVISIONS_SKIPPED + 1
-    async with running(tmp_path / "new") as node:
+    assert found.revision == revision + 1
+    async with running(tmp_path / "new", skip_recovery_wait=True) as node:
         assert (node.member_id, node.cluster_id) == (1001, 2002)
         assert node.revision > found.revision
         assert value(node, b"key/07") == b"47"
@@ -140,7 +141,7 @@ async def test_tokens_and_sessions_from_before_a_restore_are_refused(tmp_path: P
         (SessionClose(11), SessionNotFound),
         (ElectionCampaign("default", "boss", 13, "she", b"y", "ticket-6"), SessionNotFound),
     ]
-    async with running(tmp_path / "new") as node:
+    async with running(tmp_path / "new", skip_recovery_wait=True) as node:
         for command, error in refused:
             with pytest.raises(error):
                 await node.execute(command)
@@ -150,7 +151,7 @@ async def test_tokens_and_sessions_from_before_a_restore_are_refused(tmp_path: P
             node.keyspace.range(Range(b"key/07", revision=revision))
         await node.execute(SessionOpen(60_000, 14))
         held = await node.execute(LockAcquire("default", "backup", 14, "me", "ticket-7"))
-        assert held.result.token > token + REVISIONS_SKIPPED
+        assert held.result.token > node.machine.restore_revision > revision > token
         assert value(node, b"guarded") is None
         await node.execute(LeaseRevoke(21))
         with pytest.raises(LeaseNotFound):
@@ -176,7 +177,7 @@ async def test_backup_under_load_holds_every_acknowledged_write(tmp_path: Path):
         await asyncio.gather(*clients)
         assert before != answered or status.revision == node.revision
     await restored(tmp_path / "backup.db", tmp_path / "new")
-    async with running(tmp_path / "new") as node:
+    async with running(tmp_path / "new", skip_recovery_wait=True) as node:
         for key, number in before.items():
             found = value(node, key)
             assert found is not None
@@ -246,7 +247,7 @@ def origin_of(name: str, token: str = "again") -> Origin:
     )
     cluster = initial_cluster(settings)
     assert cluster is not None
-    return founder(settings, cluster)
+    return founder(settings, cluster, lambda bits: 1)
 
 
 @pytest.mark.slow
@@ -318,7 +319,7 @@ async def test_numbers_rise_from_restore_to_restore(tmp_path: Path):
 
     async def live(backup: Path, name: str) -> Path:
         await restored(backup, tmp_path / name)
-        async with running(tmp_path / name) as node:
+        async with running(tmp_path / name, skip_recovery_wait=True) as node:
             life = Life()
             await life.live(node)
             lives.append(life)
@@ -381,18 +382,18 @@ async def test_forced_member_continues_alone(tmp_path: Path):
     directory = DataDirectory.open(tmp_path / "old")
     before = directory.require()
     directory.close()
-    async with running(tmp_path / "new", force_new_cluster=True) as node:
+    async with running(tmp_path / "new", force_new_cluster=True, skip_recovery_wait=True) as node:
         assert node.member_id == before.member_id
         assert node.cluster_id != before.cluster_id
         assert node.machine.conf_state == ConfState(voters=(node.member_id,))
         assert {key: value(node, key) for key in expected} == expected
-        assert node.revision > REVISIONS_SKIPPED
+        assert node.revision >= node.machine.restore_revision > CLOCK_REVISION_MIN
         assert system_keys(node, "locks") == system_keys(node, "elections") == []
         assert [lease.id for lease in node.keyspace.leases.by_id.values()] == [21]
         with pytest.raises(Compacted):
-            node.keyspace.range(Range(b"early", revision=5))
+            node.keyspace.range(Range(b"early", revision=node.keyspace.origin + 4))
         revision, cluster = node.revision, node.cluster_id
-    async with running(tmp_path / "new", force_new_cluster=True) as node:
+    async with running(tmp_path / "new", force_new_cluster=True, skip_recovery_wait=True) as node:
         assert (node.revision, node.cluster_id) == (revision, cluster)
 
 
@@ -415,11 +416,36 @@ async def test_interrupted_forcing_is_completed_by_the_same_flag(
         patch.setattr(place[step], step, fail)
         with pytest.raises(Crash):
             await force_new_cluster(str(tmp_path / "old"), DOMAINS, random.Random(1).getrandbits)
-    async with running(tmp_path / "old", force_new_cluster=True) as node:
+    async with running(tmp_path / "old", force_new_cluster=True, skip_recovery_wait=True) as node:
         assert node.cluster_id != before.cluster_id
         assert node.machine.conf_state == ConfState(voters=(node.member_id,))
         assert {key: value(node, key) for key in expected} == expected
         assert system_keys(node, "locks") == []
+
+
+@pytest.mark.parametrize("was_alone", [False, True])
+@pytest.mark.parametrize("has_started_without_flag", [False, True])
+async def test_a_forgotten_flag_creates_no_further_cluster(
+    tmp_path: Path, has_started_without_flag: bool, was_alone: bool
+):
+    """A later loss of the majority can still be recovered from."""
+    if was_alone:
+        async with running(tmp_path / "old"):
+            pass
+    else:
+        await bereaved(tmp_path / "old")
+    async with running(tmp_path / "old", force_new_cluster=True) as node:
+        await node.execute(MemberAdd(["http://127.0.0.1:1"], is_learner=True, member=9))
+    draw = random.Random(1).getrandbits
+    if has_started_without_flag:
+        # With a second member, it needs its peer port, and another test may have the default one.
+        own_port = (f"http://127.0.0.1:{free_port()}",)
+        async with running(tmp_path / "old", listen_peer_urls=own_port):
+            pass
+        assert await force_new_cluster(str(tmp_path / "old"), DOMAINS, draw)
+    else:
+        with pytest.raises(DirectoryForeign, match="remove the flag"):
+            await force_new_cluster(str(tmp_path / "old"), DOMAINS, draw)
 
 
 async def test_forcing_needs_a_member_that_is_down(tmp_path: Path):
@@ -432,11 +458,11 @@ async def test_forcing_needs_a_member_that_is_down(tmp_path: Path):
         await node.execute(Put(b"a", b"1"))
         with pytest.raises(DirectoryInUse):
             await force_new_cluster(str(tmp_path / "alone"), DOMAINS, draw)
-        cluster = node.cluster_id
+        cluster, revision = node.cluster_id, node.revision
     assert not await force_new_cluster(str(tmp_path / "alone"), DOMAINS, draw)
     async with running(tmp_path / "alone") as node:
         assert node.cluster_id == cluster
-        assert node.revision == 2
+        assert node.revision == revision
 
 
 async def test_a_backup_of_a_newer_format_is_refused(
@@ -449,3 +475,8 @@ async def test_a_backup_of_a_newer_format_is_refused(
     with pytest.raises(SchemaTooNew):
         await restored(backup, tmp_path / "new")
     assert not (tmp_path / "new").exists()
+
+
+async def test_forcing_an_empty_directory_names_the_flag(tmp_path: Path) -> None:
+    with pytest.raises(DirectoryForeign, match="--force-new-cluster"):
+        await force_new_cluster(str(tmp_path / "empty"), DOMAINS, random.Random(1).getrandbits)

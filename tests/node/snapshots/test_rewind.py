@@ -14,6 +14,7 @@ from coordinator.node.snapshots.restore import restore_directory
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import reset_for_restore
+from coordinator.storage.backup_history import read_history
 from coordinator.storage.errors import HistoryGone
 from coordinator.storage.state import StateStore
 from coordinator.wire import systemkey
@@ -144,3 +145,14 @@ async def test_a_compacted_or_future_revision_is_refused(tmp_path: Path):
         assert not (tmp_path / "new").exists()
     machine = await restored(tmp_path / "backup.db", tmp_path / "new", revision - 1)
     assert records(machine)[0] == {b"a": (b"7", 0)}
+
+
+async def test_a_revision_before_the_cluster_began_is_refused(tmp_path: Path):
+    """A revision that lacks a digit must not restore an empty cluster."""
+    async with running(tmp_path / "old") as node:
+        revision = await perform(node, [Put(b"a", b"1")])
+        await node.save_backup(tmp_path / "backup.db")
+    history = read_history(tmp_path / "backup.db")
+    assert [history.has(each) for each in (revision // 10, revision)] == [False, True]
+    with pytest.raises(HistoryGone):
+        await restored(tmp_path / "backup.db", tmp_path / "new", revision // 10)

@@ -166,7 +166,14 @@ class RequestGenerator:
             duration_ms = rng.choice(values.DURATIONS_MS)
             return rng.choice((duration_ms,) * 4 + (wall_ms + duration_ms, wall_ms - duration_ms))
         if "revision" in name:
-            return rng.choice((revision, revision + 1, rng.randint(0, revision)))
+            return rng.choice(
+                (
+                    revision,
+                    revision + 1,
+                    rng.randint(0, revision),
+                    max(0, revision - rng.randrange(100)),
+                )
+            )
         return rng.choice(values.NUMBERS)
 
     def _text(self, name: str, kind: type, *, is_odd: bool) -> str:

@@ -20,7 +20,7 @@ from websockets.asyncio.client import connect
 from coordinator.api.login.caller import Caller
 from coordinator.api.registry import Change, Live
 from coordinator.node.node import Node
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.machine import Machine
 from coordinator.testing import EmbeddedMember
 from coordinator_sdk.errors import Internal, InvalidRequest, Unauthenticated

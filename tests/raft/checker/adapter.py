@@ -12,16 +12,11 @@ TICK_MS = 100
 
 
 class Limits(NamedTuple):
-    """The settings that a run varies. The defaults are the product's.
-
-    Attributes:
-        apply_bytes: Only the released core has this limit.
-    """
+    """The settings that a run varies. The defaults are the product's."""
 
     election_ticks: int = 10
     message_bytes: int = 1 << 20
     inflight_messages: int = 256
-    apply_bytes: int = 8 << 20
     uncommitted_bytes: int = 64 << 20
 
 

@@ -72,7 +72,7 @@ class CurrentCore:
     edits: ClassVar[tuple[Edit, ...]] = ()
 
     def __init__(self, member: int, disk: Disk, limits: Limits, draw: random.Random) -> None:
-        package = _package(self.edits, limits._replace(election_ticks=10, apply_bytes=8 << 20))
+        package = _package(self.edits, limits._replace(election_ticks=10))
         log, state = disk.log, disk.state
         entries = [_entry(each) for each in log.records]
         self._log: Log = package.Log(

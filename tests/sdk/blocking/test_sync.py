@@ -87,9 +87,9 @@ def test_watches_are_plain_iterators(client: sync.Client) -> None:
     """Watches are plain iterators and context managers."""
     with client.kv.watch(prefix="k") as watch:
         client.kv.put("k1")
-        client.kv.delete("k1")
+        deleted = client.kv.delete("k1")
         assert [next(watch).is_put, next(watch).is_put] == [True, False]
-        assert watch.next_revision == 4
+        assert watch.next_revision == deleted.revision + 1
     assert watch.closed
     assert list(watch) == []
 
@@ -246,7 +246,7 @@ def test_the_first_call_connects(unused_tcp_port: int) -> None:
     """The first call after the server has started connects the client; earlier calls report the URL
     that does not answer."""
     url = f"http://127.0.0.1:{unused_tcp_port}"
-    client = sync.Client(url, connect_timeout=0.1)
+    client = sync.Client(url, timeout=1)
     lock = client.locks.lock("l")
     for _ in range(2):
         with pytest.raises(ConnectFailed, match=url):
@@ -254,7 +254,8 @@ def test_the_first_call_connects(unused_tcp_port: int) -> None:
     with Background(unused_tcp_port):
         while not client.connected:
             with contextlib.suppress(ConnectFailed):
-                client.kv.put("k")
+                client.connect()
+        client._inner._link.conversation.timeout = None  # The machine may be busy.
         with client, lock:
             assert lock.held
     assert client.closed

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import ctypes
 import gc
 import pickle
 import sys
 import threading
 import weakref
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from types import SimpleNamespace
 
 import pytest
 
-from coordinator_sdk import Client, ConnectFailed, ConnectionLost, SessionLost, sync
-from coordinator_sdk._blocking.uwsgi_options import warn_about_uwsgi_options
+from coordinator_sdk import ConnectFailed, ConnectionLost, InvalidRequest, SessionLost, sync
+from coordinator_sdk._blocking.uwsgi_options import check_uwsgi_options
 from coordinator_sdk._connection import process
 from coordinator_sdk.testing import embedded, free_port
 from tests.sdk.blocking.background import Background
@@ -40,20 +38,35 @@ def client():
     [
         ({}, 1, [HOOKS]),
         ({HOOKS: [True, b"False"]}, 1, [HOOKS]),
-        ({HOOKS: True}, 0, ["enable-threads"]),
         ({HOOKS: b"true"}, 1, []),
         ({"lazy-apps": True}, 1, []),
     ],
 )
 def test_a_missing_uwsgi_option_is_logged_once(monkeypatch, caplog, options, has_threads, missing):
     monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(opt=options, has_threads=has_threads))
-    warn_about_uwsgi_options.cache_clear()
+    check_uwsgi_options.cache_clear()
     with Background() as server, sync.Client(server.url), sync.Client(server.url):
         pass
     logged = [
         name for name in (HOOKS, "enable-threads") for text in caplog.messages if name in text
     ]
     assert logged == missing
+
+
+def test_uwsgi_without_threads_is_refused(monkeypatch):
+    monkeypatch.setitem(sys.modules, "uwsgi", SimpleNamespace(opt={HOOKS: True}, has_threads=0))
+    check_uwsgi_options.cache_clear()
+    with closing(sync.Client(f"http://127.0.0.1:{free_port()}")) as client:
+        for _ in range(2):
+            with pytest.raises(InvalidRequest):
+                client.kv.get("a")
+
+
+def test_the_first_call_waits_for_its_timeout_alone():
+    url = f"http://127.0.0.1:{free_port()}"
+    with closing(sync.Client(url, connect_timeout=3600, timeout=0.05)) as client:
+        with pytest.raises(ConnectFailed):
+            client.kv.get("a")
 
 
 def test_no_thread_sees_the_parents_generation_after_a_fork_by_c_code():
@@ -81,33 +94,13 @@ def test_no_thread_sees_the_parents_generation_after_a_fork_by_c_code():
 
 
 def test_try_acquire_of_a_new_client_raises_every_documented_type():
-    with closing(sync.Client(f"http://127.0.0.1:{free_port()}", connect_timeout=0.05)) as client:
+    with closing(sync.Client(f"http://127.0.0.1:{free_port()}", timeout=0.05)) as client:
         with pytest.raises(ConnectFailed) as raised:
             client.locks.lock("l").try_acquire()
     error = pickle.loads(pickle.dumps(raised.value))
     assert isinstance(error, ConnectionLost)
     assert isinstance(error, SessionLost)
     assert error.code == ConnectFailed.code
-    assert error.details["endpoints"]
-
-
-def test_the_threads_of_a_forked_child_wait_for_the_cluster_together(monkeypatch):
-    """Each attempt to connect goes on only once all of them have begun."""
-    with Background() as server:
-        client = sync.Client(server.url, connect_timeout=1).connect()
-    reach, together = Client._reach, asyncio.Barrier(4)
-
-    async def reach_together(inner):
-        await asyncio.wait_for(together.wait(), 10)
-        await reach(inner)
-
-    def attempt(name):
-        with pytest.raises(ConnectionLost):
-            client.locks.lock(name).try_acquire()
-
-    monkeypatch.setattr(Client, "_reach", reach_together)
-    with closing(client):
-        assert in_child(lambda: list(ThreadPoolExecutor(4).map(attempt, "abcd"))) == 0
 
 
 def test_a_child_of_a_connected_client_reports_that_it_is_connected():

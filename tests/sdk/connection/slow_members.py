@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import json
 import random
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 from websockets.server import ServerProtocol
 
@@ -24,6 +25,7 @@ from coordinator_sdk.protocol.cluster import Hello
 from tests.sdk.model import Cluster, ModelConnection
 from tests.simulation.clock import VirtualLoop, end_loop
 
+DISTANCES = "coordinator_sdk._connection.distances"
 CLIENTS = 200
 HANDSHAKE_SECONDS = 0.03
 """Ten times a real one, so that the fleet stands for one of ten times its size."""
@@ -38,6 +40,8 @@ class Member:
         is_down: Whether it refuses connections.
         is_frozen: Whether it accepts connections, but answers nothing.
         delay: The seconds that an answer takes.
+        round_trip: The seconds that a bare TCP handshake takes.
+        measured: How many of those were sent to it.
         handshakes: How many handshakes were sent to it.
     """
 
@@ -49,7 +53,8 @@ class Member:
         self.handshake_seconds = HANDSHAKE_SECONDS
         self.greeting_seconds = 0.0
         self.delay = 0.001
-        self.handshakes = 0
+        self.round_trip = 0.0001
+        self.handshakes = self.measured = 0
         self.transports: list[Transport] = []
         self._busy_until = 0.0
 
@@ -64,11 +69,12 @@ class Member:
         await asyncio.sleep(self._busy_until - loop.time())
         transport: Any = Transport(self, socket)
         self.transports.append(transport)
+        socket.connection_made(transport)
         # The library reads frames only after it has read the response to its handshake.
         response = ServerProtocol().accept(socket._core.connect())
         socket._core.receive_data(response.serialize())
         socket._core.events_received()
-        socket._transport, socket._is_open = transport, True
+        socket._is_open = True
         socket.stepped_at = clock.now()
         await asyncio.sleep(self.greeting_seconds)
 
@@ -143,7 +149,17 @@ def play(scene: Callable[[list[Member]], Awaitable[Any]]) -> Any:
         endpoint = vars(socket).get("endpoint") or vars(socket)["_endpoint"]  # as in 0.6.0
         await next(one for one in members if one.url == endpoint.url).accept(socket)
 
+    async def round_trip(endpoint: Any) -> float:
+        member = next((one for one in members if one.url == endpoint.url), None)
+        if member is None or member.is_down:
+            raise ConnectionRefusedError
+        member.measured += 1
+        await asyncio.sleep(member.round_trip)
+        return member.round_trip
+
     with (
+        # The SDK of an earlier release has no such module.
+        patch.object(sys.modules.get(DISTANCES, Mock()), "round_trip", round_trip),
         patch.object(clock, "_read", loop.time),
         patch.multiple(random.SystemRandom, random=random.random, getrandbits=random.getrandbits),
         patch.object(WebSocket, "dial", dial),
@@ -158,11 +174,20 @@ def play(scene: Callable[[list[Member]], Awaitable[Any]]) -> Any:
             end_loop(loop, [])
 
 
+async def fleet(members: list[Member], count: int, **options: Any) -> list[Client]:
+    urls = [member.url for member in members]
+    return [await Client(*urls, **options).connect() for _ in range(count)]
+
+
+async def close(clients: list[Client]) -> None:
+    await asyncio.gather(*(client.close() for client in clients))
+
+
 async def fleet_loses_its_member(members: list[Member]) -> dict[str, int]:
     """Kill the member of all clients, each of which has a session, and wait up to 20 s for them."""
     clients = [await Client(*(one.url for one in members)).connect() for _ in range(CLIENTS)]
     for client in clients:
-        await client.services.register("web", port=1)
+        await client.services.register("web", address="127.0.0.1", port=1)
     members[0].kill()
     for _ in range(20):
         await asyncio.sleep(1)

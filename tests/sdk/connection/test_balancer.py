@@ -56,7 +56,7 @@ def test_a_busy_session_survives_three_more_choices_of_the_failed_member(fault: 
     play(scene)
 
 
-@pytest.mark.parametrize("standbys", ["granted", "exhausted", "unsupported"])
+@pytest.mark.parametrize("standbys", ["granted", "exhausted"])
 def test_a_leader_search_passes_over_a_frozen_member(standbys: str) -> None:
     def refuse(body: object) -> Exhausted | None:
         is_standby = isinstance(body, Hello) and STANDBY in body.features
@@ -65,7 +65,6 @@ def test_a_leader_search_passes_over_a_frozen_member(standbys: str) -> None:
     async def scene(network: Network) -> None:
         first, frozen, healthy = network.members
         network.cluster.refuse = refuse
-        network.cluster.has_standbys = standbys != "unsupported"
         async with Client(BALANCER) as client:
             session = await client.sessions.open()
             network.routes = [frozen, healthy, healthy]

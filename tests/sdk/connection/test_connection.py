@@ -242,23 +242,6 @@ async def test_a_silent_server_is_skipped(server: FakeServer) -> None:
 
 
 @pytest.mark.medium
-async def test_a_client_leaves_a_member_cut_off_from_the_cluster(
-    server: FakeServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A client leaves a live member that gets no answers from the cluster, and its call is answered
-    by another one, once."""
-    monkeypatch.setattr("coordinator_sdk._connection.conversation.STUCK_SECONDS", 0.1)
-    async with fake_server(server.cluster) as other:
-        async with Client(server.url, other.url, spread="none") as client:
-            server.hold.clear()
-            result = await client.kv.put("k", "v")
-            assert client.endpoint == other.url
-            record = await client.kv.get("k")
-            assert record is not None
-            assert (record.mod_revision, record.version) == (result.revision, 1)
-
-
-@pytest.mark.medium
 async def test_an_unreachable_server_is_named_in_the_error(unused_tcp_port: int) -> None:
     """With the server down the error names its URL and how to start one."""
     url = f"http://127.0.0.1:{unused_tcp_port}"

@@ -12,8 +12,9 @@ from msgspec import Raw
 
 from coordinator_sdk._connection.calls import NO_RETRY, PendingCall, decode_nothing
 from coordinator_sdk._connection.client_stream import ClientStream
-from coordinator_sdk._connection.conversation import BATCH_REQUESTS_MAX, STUCK_SECONDS
-from coordinator_sdk._connection.endpoints import RetryPolicy
+from coordinator_sdk._connection.conversation import (
+    BATCH_REQUESTS_MAX,
+)
 from coordinator_sdk._connection.framing import frame
 from coordinator_sdk.elections import _LeaderStream as LeaderStream
 from coordinator_sdk.errors import (
@@ -224,7 +225,7 @@ def test_a_change_refused_and_forgotten_is_sent_as_new(wire: Wire) -> None:
 
 def test_a_refused_change_gets_a_new_id_on_another_connection() -> None:
     """The new id lets its refusal be reported as certain; its deadline stays the same."""
-    wire = Wire(RetryPolicy(deadline=30.0))
+    wire = Wire(timeout=30.0)
     wire.connect()
     refusal = Unavailable("unhealthy")
     wire.cluster.refuse = lambda body: refusal if isinstance(body, kv.Put) else None
@@ -260,7 +261,7 @@ def test_a_change_refused_after_doubt_stays_in_doubt(wire: Wire) -> None:
 
 def test_an_overdue_call_reports_what_is_known_of_it() -> None:
     """After the deadline a call says whether it was sent, may have been applied, or was refused."""
-    wire = Wire(RetryPolicy(deadline=30.0))
+    wire = Wire(timeout=30.0)
     unsent = wire.put()
     assert wire.session.take(wire.now) is None
     wire.now += 31
@@ -641,76 +642,6 @@ def test_nothing_is_lost_or_doubled(seed: int, evicts: bool) -> None:
         ]
 
 
-def test_an_unanswered_call_counts_as_stuck() -> None:
-    """A call that a live member leaves unanswered for long is stuck; at the next member it has
-    twice the time, counted from that member's greeting."""
-    wire = Wire()
-    wire.connect()
-    answer = wire.put()
-    wire.send()
-    wire.now += STUCK_SECONDS - 0.1
-    assert not wire.session.stuck(wire.now)
-    wire.now += 0.2
-    assert wire.session.stuck(wire.now)
-    wire.disconnect()
-    wire.connect()
-    wire.send()
-    wire.now += 2 * STUCK_SECONDS - 0.1
-    assert not wire.session.stuck(wire.now)
-    wire.now += 0.2
-    assert wire.session.stuck(wire.now)
-    wire.settle()
-    assert answer.value is not None
-    wire.now += 100 * STUCK_SECONDS
-    assert not wire.session.stuck(wire.now)
-
-
-def test_a_stream_keeps_its_place_at_a_busy_member_that_detects_stalls(wire: Wire) -> None:
-    wire.session.open(EventStream(kv.Watch(b"a"), 10))
-    wire.session.take(wire.now)
-    assert not wire.session.stuck(wire.now + 15, detects_stalls=True)
-    assert wire.session.stuck(wire.now + 17, detects_stalls=True)
-
-
-def test_a_stream_with_a_short_timeout_waits_only_for_a_member_that_responds() -> None:
-    wire = Wire(RetryPolicy(deadline=8))
-    wire.connect()
-    wire.session.open(EventStream(kv.Watch(b"a"), 10))
-    wire.session.take(wire.now)
-    assert not wire.session.stuck(wire.now + 7, detects_stalls=True, heard_at=wire.now + 3)
-    assert wire.session.stuck(wire.now + 5, detects_stalls=True, heard_at=wire.now)
-
-
-@pytest.mark.parametrize(("timeout", "has_moved"), [(5, True), (8, True), (15, False)])
-def test_a_stream_that_has_time_keeps_its_place_before_the_first_ping(timeout, has_moved):
-    """A busy member sends nothing until it is pinged, so moving on every silence never ends."""
-    wire = Wire(RetryPolicy(deadline=timeout))
-    wire.connect()
-    wire.session.open(EventStream(kv.Watch(b"a"), 10))
-    wire.session.take(wire.now)
-    if has_moved:
-        wire.disconnect()
-        wire.connect()
-        assert wire.session.take(wire.now)
-    assert not wire.session.stuck(wire.now + 4.5, detects_stalls=True, heard_at=wire.now)
-
-
-def test_a_member_that_works_off_a_backlog_of_streams_is_not_stuck(wire: Wire) -> None:
-    """It is stuck only once its late answers stop."""
-    for key in (b"a", b"b", b"c"):
-        wire.session.open(EventStream(kv.Watch(key), 10))
-    taken = wire.session.take(wire.now)
-    assert taken is not None
-    assert wire.member is not None
-    floor, batch = taken
-    for request in batch[:-1]:
-        wire.now += STUCK_SECONDS - 1
-        assert not wire.session.stuck(wire.now)
-        answers = wire.member.handle(MSGPACK.encode_requests(floor, [request]))
-        wire.receive(wire.member.frame(answers))
-    assert wire.session.stuck(wire.now + STUCK_SECONDS)
-
-
 @pytest.mark.parametrize("is_batch_limited", [False, True])
 def test_a_burst_of_reads_does_not_delay_a_renewal(is_batch_limited: bool) -> None:
     """Reads that the member cannot start yet wait in the client, where a renewal overtakes them."""
@@ -732,7 +663,7 @@ def test_a_burst_of_reads_does_not_delay_a_renewal(is_batch_limited: bool) -> No
 
 
 def test_reads_that_wait_in_the_client_time_out() -> None:
-    wire = Wire(RetryPolicy(deadline=5))
+    wire = Wire(timeout=5)
     wire.connect()
     reads = [wire.get() for _ in range(3000)]
     while wire.session.queue:

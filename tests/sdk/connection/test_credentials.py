@@ -299,7 +299,7 @@ async def test_a_credential_rejected_later_is_not_retried_forever(
 ) -> None:
     """After a password change calls fail clearly, at one login each; it can be repaired later."""
     gate = gate_of(guarded)
-    slow = RetryPolicy(deadline=20.0, base=0.05, cap=0.05)
+    slow = RetryPolicy(base=0.05, cap=0.05)
     async with Client(guarded.url, auth=ADA, retry=slow) as client:
         gate.passwords["ada"] = "changed"
         gate.tokens.clear()

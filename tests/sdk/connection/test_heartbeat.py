@@ -16,9 +16,7 @@ from coordinator_sdk import Client
 from coordinator_sdk.cache import Cache
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol import kv
-from coordinator_sdk.protocol.cluster import JOINT_PROGRESS
 from coordinator_sdk.protocol.codec import MSGPACK
-from coordinator_sdk.protocol.services import PROGRESS
 from tests.sdk.connection import slow_members
 from tests.sdk.connection.slow_members import Member
 from tests.sdk.model import DECODER, ModelConnection
@@ -38,12 +36,11 @@ class Connection(ModelConnection):
 
     def handle(self, data: bytes) -> list[bytes]:
         notice = MSGPACK.encode_value(kv.WatchProgress(self.cluster.revision))
-        is_joint = JOINT_PROGRESS in self.cluster.features
         ids = [
             id
             for request in DECODER.decode_timed(data)[1]
             if isinstance(body := request.body, kv.Progress)
-            for id in (body.stream, *(body.others if is_joint else ()))
+            for id in (body.stream, *body.others)
         ]
         notices = [*self.pump(), MSGPACK.encode_stream(ids, notice)] if ids else []
         return notices + super().handle(data)
@@ -65,7 +62,7 @@ class World:
         self.is_frozen = self.is_leader_frozen = False
         self.members: list[Member] = []
 
-    def play(self, scene: Callable[[Client], Awaitable[Any]], *, is_joint: bool = True) -> Any:
+    def play(self, scene: Callable[[Client], Awaitable[Any]]) -> Any:
         send = slow_members.Transport.send
 
         def record(transport: slow_members.Transport, payload: bytes) -> None:
@@ -76,7 +73,6 @@ class World:
 
         async def run(members: list[Member]) -> Any:
             self.members = members
-            members[0].cluster.features += [PROGRESS, *[JOINT_PROGRESS] * is_joint]
             self._count_timers(asyncio.get_running_loop())
             async with Client(members[0].url) as client:
                 client._link.standby.pause()  # It has a schedule of its own, and its own tests.
@@ -121,16 +117,15 @@ async def open_copy(client: Client) -> Cache:
 
 
 @pytest.mark.parametrize(
-    ("has_session", "has_copy", "is_joint", "frame"),
+    ("has_session", "has_copy", "frame"),
     [
-        (True, True, True, ["LeaseKeepAlive", "Progress"]),
-        (True, True, False, ["LeaseKeepAlive", "Progress", "Progress", "Progress"]),
-        (True, False, True, ["LeaseKeepAlive"]),
-        (False, True, True, ["Progress"]),
+        (True, True, ["LeaseKeepAlive", "Progress"]),
+        (True, False, ["LeaseKeepAlive"]),
+        (False, True, ["Progress"]),
     ],
 )
 def test_an_idle_client_wakes_once_and_sends_one_frame_per_interval(
-    has_session: bool, has_copy: bool, is_joint: bool, frame: list[str]
+    has_session: bool, has_copy: bool, frame: list[str]
 ) -> None:
     world = World()
 
@@ -142,7 +137,7 @@ def test_an_idle_client_wakes_once_and_sends_one_frame_per_interval(
         await world.idle(100)
         return list(world.frames), world.timers
 
-    frames, timers = world.play(scene, is_joint=is_joint)
+    frames, timers = world.play(scene)
     assert frames in ([frame] * 39, [frame] * 40)
     assert timers == len(frames)
 
@@ -196,8 +191,7 @@ def test_long_leases_and_further_copies_join_the_heartbeat() -> None:
     world.play(scene)
 
 
-@pytest.mark.parametrize("is_joint", [True, False])
-def test_an_idle_copy_stays_younger_than_three_seconds(is_joint: bool) -> None:
+def test_an_idle_copy_stays_younger_than_three_seconds() -> None:
     world = World()
 
     async def scene(client: Client) -> None:
@@ -210,14 +204,15 @@ def test_an_idle_copy_stays_younger_than_three_seconds(is_joint: bool) -> None:
             assert copy.source == "live"
         assert copy.revision == written.revision
 
-    world.play(scene, is_joint=is_joint)
+    world.play(scene)
 
 
 def test_a_refused_poll_confirms_nothing_and_is_retried_soon() -> None:
     world = World()
 
     async def scene(client: Client) -> None:
-        copy, cluster = await open_copy(client), world.members[0].cluster
+        prefixes = [f"{number}/" for number in range(kv.JOINT_PROGRESS_MAX + 1)]  # Two requests.
+        copy, cluster = await client.cache(*prefixes).open(), world.members[0].cluster
         await asyncio.sleep(1)
         last = copy._copy.streams[-1].id
         cluster.refuse = lambda body: (
@@ -231,7 +226,7 @@ def test_a_refused_poll_confirms_nothing_and_is_retried_soon() -> None:
         await world.idle(10)
         assert world.frames == []
 
-    world.play(scene, is_joint=False)
+    world.play(scene)
 
 
 @pytest.mark.parametrize("has_copy", [True, False])

@@ -20,7 +20,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.medium, pytest.mark.production]
 
-QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.05, patience=0.3)
+QUICK = RetryPolicy(base=0.001, cap=0.05, patience=0.3)
 
 
 async def lose_the_others(cluster: Together, name: str) -> None:
@@ -51,7 +51,9 @@ async def test_a_client_still_reads_without_a_leader(
     async with together(tmp_path, apis()) as cluster, asyncio.timeout(30):
         urls = [cluster.url(name) for name in NAMES]
         async with Client(*urls, retry=QUICK) as client:
-            registration = await client.services.register("web", port=1, ttl=600)
+            registration = await client.services.register(
+                "web", address="127.0.0.1", port=1, ttl=600
+            )
             await client.kv.put("a", "1")
             async with client.kv.watch("a") as watch, client.kv.watch("b") as other:
                 assert (client.age, client.leaderless, watch.stands_still) == (0.0, None, False)
@@ -139,14 +141,14 @@ async def test_discovery_survives_the_loss_of_two_of_three_members(tmp_path: Pat
     try:
         await asyncio.to_thread(cluster.start)
         async with Client(*cluster.urls) as client:
-            await client.services.register("web", port=1, ttl=600)
+            await client.services.register("web", address="127.0.0.1", port=1, ttl=600)
             await until_all_know(cluster, "web")
             leader = await asyncio.to_thread(cluster.leader)
             other = next(one for one in cluster.members if one is not leader)
             for member in (leader, other):
                 await asyncio.to_thread(member.kill)
             assert await client.services.discover("web", serializable=True)
-            async with Client(*cluster.urls) as new:
+            async with Client(*cluster.urls, timeout=10) as new:
                 assert await new.services.discover("web", serializable=True)
                 with pytest.raises(NoLeader, match="has no leader"):
                     await new.kv.put("a", "1")
@@ -171,17 +173,21 @@ async def test_a_member_restarted_alone_serves_reads(tmp_path: Path) -> None:
     try:
         await asyncio.to_thread(cluster.start)
         async with Client(*cluster.urls) as client:
-            await client.services.register("web", port=1, ttl=600)
+            await client.services.register("web", address="127.0.0.1", port=1, ttl=600)
             await until_all_know(cluster, "web")
             await asyncio.to_thread(cluster.stop)
         member, other, _ = cluster.members
         member.spawn()
-        async with Client(member.url, connect_timeout=30) as client:
+        async with Client(member.url, connect_timeout=30, timeout=None) as client:
             assert await client.services.discover("web", serializable=True)
             assert client.leaderless is not None
+            # It has never seen a leader, and still waits for one.
+            await until(lambda: client.age > 6, interval=0.1)
+            writing = asyncio.ensure_future(client.kv.put("a", "1"))
+            await until(lambda: client.age > 8, interval=0.1)
             other.spawn()
             await asyncio.to_thread(member.wait_until_ready)
-            await client.kv.put("a", "1")
+            await writing
             assert client.leaderless is None
     finally:
         await asyncio.to_thread(cluster.kill)

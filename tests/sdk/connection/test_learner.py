@@ -37,7 +37,9 @@ async def test_a_learner_serves_streams_and_reads(tmp_path: Path) -> None:
             messages = await stack.enter_async_context(reader.topics.subscribe("news"))
             lists = await stack.enter_async_context(reader.services.watch("web"))
             assert await anext(lists) == []
-            await stack.enter_async_context(reader.services.register("web", port=80, ttl=30))
+            await stack.enter_async_context(
+                reader.services.register("web", address="127.0.0.1", port=80, ttl=30)
+            )
             assert [instance.port for instance in await anext(lists)] == [80]
             await reader.kv.put("k", "1")
             await reader.topics.publish("news", b"first")

@@ -117,6 +117,10 @@ async def test_an_application_outlives_all_the_members_that_it_was_given(tmp_pat
                 await client.kv.put(KEY, "failed over", guard=lock)
                 await when_healthy(partial(root.cluster.remove_member, member_id))
                 await grow(cluster, root, 3)
+                # A member counts two voters until it has applied the promotion, as this read does.
+                for each in cluster.members:
+                    async with Client(each.url, auth=ROOT) as reader:
+                        await reader.kv.get(KEY)
 
 
 async def test_leadership_moves_on_request(tmp_path: Path) -> None:

@@ -23,7 +23,8 @@ async def test_a_silent_address_is_not_waited_for(
         async with fake_server() as server:
             resolved(monkeypatch, reaching, dead, ("127.0.0.1", server.port))
             tls = TLS(production.certificate("ca"), server_name="localhost")
-            async with Client(production.url(server.port, "two.example"), tls=tls) as client:
+            url = production.url(server.port, "two.example")
+            async with Client(url, tls=tls if production.is_chosen else None) as client:
                 await client.kv.put("a")
 
 

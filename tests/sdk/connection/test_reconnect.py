@@ -161,7 +161,7 @@ def test_a_registration_moves_to_a_new_cluster_although_old_endpoints_stay_dead(
     async def scene(members: list[Member]) -> None:
         recovered = Cluster(78)
         async with Client(*urls(members)) as client:
-            await client.services.register("web", instance="a", port=1)
+            await client.services.register("web", instance="a", address="127.0.0.1", port=1)
             for member in members:
                 member.kill()
             members[1].replace_cluster(recovered)
@@ -181,7 +181,7 @@ def test_a_learned_endpoint_of_another_cluster_proves_nothing() -> None:
         stranger = Cluster(78)
         async with Client(members[0].url) as client:
             client._link._rotation.learn(urls(members))
-            await client.services.register("web", port=1)
+            await client.services.register("web", address="127.0.0.1", port=1)
             for member in members:
                 member.kill()
             members[1].replace_cluster(stranger)

@@ -13,22 +13,13 @@ from coordinator.domains import apis
 from coordinator_sdk import Client, InvalidRequest
 from coordinator_sdk._connection import leader_search, standby, tls
 from coordinator_sdk.protocol.cluster import Ping
-from tests.sdk.connection.slow_members import Member, play
+from tests.sdk.connection.slow_members import Member, close, fleet, play
 from tests.support.cluster import Together, together
 from tests.support.waiting import until
 
 SETTLED_SECONDS = standby.FIRST_SECONDS[1] + standby.NEXT_SECONDS[1] + 5
 virtual = pytest.mark.own_authentication  # The model members have no ports to secure.
 pytestmark = pytest.mark.spreads
-
-
-async def fleet(members: list[Member], count: int, **options: Any) -> list[Client]:
-    urls = [member.url for member in members]
-    return [await Client(*urls, **options).connect() for _ in range(count)]
-
-
-async def close(clients: list[Client]) -> None:
-    await asyncio.gather(*(client.close() for client in clients))
 
 
 def busiest_to_mean(clients: list[Client], members: list[Member]) -> float:
@@ -56,7 +47,9 @@ def test_failover_needs_no_handshake(failure: str):
 
     async def scene(members: list[Member]) -> None:
         clients = await fleet(members, 12)
-        registrations = [await client.services.register("web", port=1) for client in clients]
+        registrations = [
+            await client.services.register("web", address="127.0.0.1", port=1) for client in clients
+        ]
         await asyncio.sleep(SETTLED_SECONDS)
         sessions = set(members[0].cluster.sessions)
         for member in members:
@@ -205,21 +198,6 @@ def test_a_client_returns_from_a_learned_endpoint():
             members[0].is_down = False
             await asyncio.sleep(standby.CHECK_SECONDS + SETTLED_SECONDS)
             assert client.endpoint == members[0].url
-
-    play(scene)
-
-
-@virtual
-def test_members_without_standbys_are_asked_once_a_minute_until_they_are_upgraded():
-    async def scene(members: list[Member]) -> None:
-        members[0].cluster.has_standbys = False
-        async with Client(*(member.url for member in members)) as client:
-            await asyncio.sleep(standby.FIRST_SECONDS[0] + standby.CHECK_SECONDS)
-            assert [member.handshakes for member in members] == [1, 1, 1]
-            assert sum(member.connections for member in members) == 1
-            members[0].cluster.has_standbys = True
-            await asyncio.sleep(SETTLED_SECONDS)
-            assert client._link.standby.endpoint
 
     play(scene)
 

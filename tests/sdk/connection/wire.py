@@ -41,9 +41,9 @@ class Answer:
 class Wire:
     """A client and a cluster, and the connection between them."""
 
-    def __init__(self, policy: RetryPolicy | None = None) -> None:
+    def __init__(self, timeout: float | None = None) -> None:
         self.cluster = Cluster()
-        self.session = Conversation(policy or RetryPolicy(deadline=None), random.Random(1).random)
+        self.session = Conversation(RetryPolicy(), random.Random(1).random, timeout)
         self.member: ModelConnection | None = None
         self.answers: deque[bytes] = deque()
         self.now = 1000.0

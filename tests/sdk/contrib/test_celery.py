@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from queue import Empty
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 import pytest
 from celery import Celery
 from celery.beat import Service
+from celery.exceptions import ImproperlyConfigured
 from kombu.connection import Connection
 
 from coordinator_sdk import ConnectFailed, PermissionDenied
@@ -240,3 +242,10 @@ def test_a_beat_hands_over_on_request(server: CoordinatorProcess, fleet: Fleet) 
             first.tick()
         until_it_leads(second)
         assert second._term is not None
+
+
+@pytest.mark.usefixtures("fleet")
+def test_an_application_without_a_name_is_refused() -> None:
+    beat = Service(Celery(broker="memory://"), scheduler_cls="coordinator").scheduler
+    with closing(beat), pytest.raises(ImproperlyConfigured):
+        beat.tick()

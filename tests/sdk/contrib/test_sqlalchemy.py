@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-import os
-import shutil
-import subprocess
-import tempfile
 import threading
 from collections.abc import Iterator
-from glob import glob
 from pathlib import Path
 
 import pytest
@@ -21,7 +16,8 @@ from coordinator_sdk import GuardFailed, InvalidRequest
 from coordinator_sdk.contrib.sqlalchemy import Fences
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.sync import Client
-from coordinator_sdk.testing import CoordinatorProcess, free_port
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.support.application_database import postgresql_url
 
 pytestmark = pytest.mark.medium
 
@@ -69,38 +65,11 @@ def sqlite(tmp_path: Path) -> Iterator[Engine]:
 @pytest.fixture(scope="module")
 def postgresql() -> Iterator[Engine]:
     """An application's database in a PostgreSQL of its own."""
-    found = shutil.which("initdb") or max(glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
-    if found is None:
-        pytest.skip("PostgreSQL is not installed: make system-deps")
-    user = "postgres" if os.geteuid() == 0 else None  # it refuses root
-    port, folder = free_port(), Path(tempfile.mkdtemp(dir="/tmp"))
-    if user is not None:
-        shutil.chown(folder, user)
-    try:
-        initdb: list[str | Path] = [
-            found,
-            "-D",
-            folder / "data",
-            "-U",
-            "shop",
-            "--auth=trust",
-            "--no-sync",
-        ]
-        subprocess.run(initdb, user=user, cwd=folder, check=True, capture_output=True)
-        options = f"-h 127.0.0.1 -p {port} -k {folder} -F"
-        control: list[str | Path] = [Path(found).with_name("pg_ctl"), "-D", folder / "data", "-w"]
-        start = [*control, "-l", folder / "log", "-o", options, "start"]
-        subprocess.run(start, user=user, cwd=folder, check=True, stdout=subprocess.DEVNULL)
-        try:
-            engine = create_engine(f"postgresql+pg8000://shop@127.0.0.1:{port}/postgres")
-            Base.metadata.create_all(engine)
-            yield engine
-            engine.dispose()
-        finally:
-            stop = [*control, "-m", "immediate", "stop"]
-            subprocess.run(stop, user=user, cwd=folder, check=True, stdout=subprocess.DEVNULL)
-    finally:
-        shutil.rmtree(folder)
+    with postgresql_url() as url:
+        engine = create_engine(url)
+        Base.metadata.create_all(engine)
+        yield engine
+        engine.dispose()
 
 
 def refuses_what_is_stale(engine: Engine) -> None:
@@ -170,7 +139,7 @@ def test_a_set_of_locks_guards_all_of_them(server: CoordinatorProcess, sqlite: E
                 with sqlite.begin() as connection, pytest.raises(GuardFailed):
                     fences.guard(connection, held(1, name))
             with sqlite.begin() as connection:
-                fences.guard(connection, held(2**40, "b"))  # as if this process had stood still
+                fences.guard(connection, held(2**60, "b"))  # as if this process had stood still
             with sqlite.begin() as connection, pytest.raises(GuardFailed, match="'b': token"):
                 fences.guard(connection, locks)
 

@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from taskiq import SimpleRetryMiddleware, TaskiqDepends, TaskiqMessage, TaskiqMiddleware
+from pydantic import create_model
+from taskiq import (
+    SimpleRetryMiddleware,
+    TaskiqDepends,
+    TaskiqMessage,
+    TaskiqMiddleware,
+    TaskiqResult,
+)
 from taskiq.api import run_receiver_task
-from taskiq.depends.progress_tracker import ProgressTracker
+from taskiq.depends.progress_tracker import ProgressTracker, TaskProgress
 from taskiq.exceptions import ResultGetError, SendTaskError
 
 from coordinator_sdk import Client, InvalidRequest, Password, PermissionDenied, TopicFull
@@ -321,10 +329,8 @@ async def test_a_team_runs_tasks_with_its_generated_role(monkeypatch: pytest.Mon
 
 
 @pytest.mark.slow
-async def test_a_sender_that_may_only_publish_holds_its_tasks(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    """A full topic refuses its tasks. It can change nothing else, and warns if it cannot hold."""
+async def test_a_sender_that_may_only_publish_holds_its_tasks() -> None:
+    """A full topic refuses its tasks. It can change nothing else."""
     password = "a password for tests"
     with running() as member:
 
@@ -335,15 +341,13 @@ async def test_a_sender_that_may_only_publish_holds_its_tasks(
             def make_client(self) -> Client:
                 return connect("web")
 
-        async def is_warned(queue: str) -> bool:
-            caplog.clear()
+        async def send(queue: str) -> None:
             broker = Limited(queue)
             await broker.startup()
             try:
                 await broker.register_task(lambda: None, task_name="any").kiq()
             finally:
                 await broker.shutdown()
-            return "retention can remove" in caplog.text
 
         async with Client(member.url) as setup:
             await setup.topics.create("shop", max_messages=1)
@@ -354,11 +358,11 @@ async def test_a_sender_that_may_only_publish_holds_its_tasks(
             await setup.auth.add_user("web", password)
             await setup.auth.grant_role("web", "web")
             await setup.auth.init(password)
-        assert not await is_warned("shop")
+        await send("shop")
         with pytest.raises(SendTaskError) as refused:
-            await is_warned("shop")
+            await send("shop")
         assert isinstance(refused.value.__cause__, TopicFull)
-        assert await is_warned("shared")
+        await send("shared")
         async with connect("web") as web:
             for change in (
                 lambda: web.consumers.set("shop", "shop", hold=False),
@@ -373,6 +377,7 @@ async def test_a_sender_that_may_only_publish_holds_its_tasks(
 
 @pytest.mark.medium
 async def test_a_task_stays_unacknowledged_until_its_result_has_room(client, caplog) -> None:
+    await client.kv.put("taskiq/results/earlier", "")  # An unused quota admits one write.
     await client.quotas.set(prefix="taskiq/results/", max_bytes=1)
     async with started("no-room") as broker:
         try:
@@ -382,3 +387,34 @@ async def test_a_task_stays_unacknowledged_until_its_result_has_room(client, cap
         finally:
             await client.quotas.remove(prefix="taskiq/results/")
         assert (await task.wait_result(0.01, 30)).return_value == 7
+
+
+@pytest.mark.medium
+async def test_a_task_that_a_worker_does_not_know_is_retried(client) -> None:
+    await client.consumers.set("deployed", "deployed", backoff=3600)
+    async with started("deployed"), started("deployed", works=False) as newer:
+        await newer.register_task(lambda: 7, task_name="only-in-the-new-version").kiq()
+
+        async def is_handled() -> bool:
+            [position] = await client.consumers.positions("deployed")
+            return not (position.behind or (await client.consumers.get("deployed")).under_way)
+
+        await poll(is_handled)
+        assert (await client.consumers.get("deployed")).waiting == 1
+
+
+async def test_infinity_and_nan_survive_in_results_and_progress() -> None:
+    value = {"best": math.inf, "others": [-math.inf, math.nan]}
+    backend: ResultBackend[Any] = ResultBackend()
+    try:
+        result = TaskiqResult(is_err=False, return_value=value, execution_time=0)
+        await backend.set_result("floats", result)
+        await backend.set_progress("floats", TaskProgress(state="STARTED", meta=value))
+        assert repr((await backend.get_result("floats")).return_value) == repr(value)
+        assert repr((await backend.get_progress("floats")).meta) == repr(value)
+
+        result.return_value = create_model("Score", best=(float, ...))(best=math.inf)
+        await backend.set_result("model", result)
+        assert (await backend.get_result("model")).return_value == {"best": math.inf}
+    finally:
+        await backend.shutdown()

@@ -286,7 +286,6 @@ async def use_subscription(subscription: Subscription) -> None:
         subscription.checkpoint,
         subscription.closed,
         subscription.gaps,
-        subscription.positions,
         subscription.resumes,
         subscription.stands_still,
     )

@@ -123,7 +123,7 @@ def make_clients(telemetry: Telemetry) -> tuple[sdk.Client, sync.Client]:
         sdk.Token("a"),
     ]
     tls = sdk.TLS(ca=Path("a"), cert="a", key="a", server_name="a", password="a", verify=True)
-    retry = sdk.RetryPolicy(deadline=1, base=0.1, cap=1, jitter=True, patience=None)
+    retry = sdk.RetryPolicy(base=0.1, cap=1, jitter=True, patience=None)
     show(tls.context(), retry.pause(1, random.random, longest=1))
     telemetry.begin("a")(None)
     telemetry.note(sdk.ClientEvent("connected", "a"))

@@ -309,7 +309,6 @@ def use_subscription(subscription: Subscription) -> None:
         subscription.checkpoint,
         subscription.closed,
         subscription.gaps,
-        subscription.positions,
         subscription.resumes,
         subscription.stands_still,
     )

@@ -86,7 +86,7 @@ def test_closed_expired_and_ended_sessions_are_distinguished(
     """The history distinguishes a session that was closed, one that expired, and one that was
     ended."""
     with Client(server.url) as other:
-        other.elections.lead("led", owner="a").__enter__()
+        other.elections.lead("led", owner="a").campaign()
     (closed,) = past_grants(near, "elections", "led")
     assert (closed.ending, closed.by) == ("closed", "")
     with Client(server.url) as silent:

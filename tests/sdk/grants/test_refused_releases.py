@@ -145,3 +145,19 @@ def test_a_single_attempt_that_cannot_open_a_session_reports_an_outage() -> None
             assert isinstance(caught.value, SessionLost)
 
     play(scene)
+
+
+def test_a_caller_that_joins_the_opening_of_a_session_learns_its_own_wait() -> None:
+    async def scene(members: list[Member]) -> None:
+        async with Client(members[0].url, timeout=30) as client:
+            for member in members:
+                member.kill()
+            await asyncio.sleep(1)
+            first = asyncio.create_task(client.sessions.shared(10))
+            await asyncio.sleep(26)
+            with pytest.raises(ConnectFailed, match=r" 4\.\d s"):
+                await client.locks.lock("l", ttl=10, timeout=5).acquire()
+            with pytest.raises(ConnectFailed, match=" 30 s"):
+                await first
+
+    play(scene)

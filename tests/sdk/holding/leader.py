@@ -6,22 +6,19 @@ that it prints has an event and the time of the monotonic clock, which all proce
 
 from __future__ import annotations
 
-import _signal
 import asyncio
 import contextlib
 import faulthandler
+import multiprocessing
 import os
 import signal
 import sys
 import threading
 import time
 from typing import Any
-from unittest.mock import patch
 
 from coordinator_sdk import Client, sync
 
-OWN_STATUS = 7
-"""The exit status of a handler that finds the default action before it."""
 STEP_SECONDS = 0.005
 TTL = 600
 """Longer than any test, so that a successor proves a resignation."""
@@ -40,9 +37,20 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
                 with contextlib.suppress(*([BaseException] if way == "stubborn" else [])):
                     await asyncio.sleep(3600 if way == "asleep" else STEP_SECONDS)
         finally:
-            await asyncio.sleep(10 * STEP_SECONDS)
+            await asyncio.sleep(3600 if way == "hanging" else 10 * STEP_SECONDS)
             await client.kv.put(name, "clean", guard=term)
             say("cleaned")
+            if way == "closing":
+                with contextlib.suppress(asyncio.CancelledError):  # Closing ends its term.
+                    await client.close()
+                say("closed")
+
+    async def lead(term: Any) -> None:
+        if way == "after-job":
+            await client.jobs.once(name, lambda: asyncio.sleep(0))
+        if way == "nested":
+            await client.elections.run(f"{name}/inner", work, ttl=TTL)
+        await (consume if way == "consumer" else work)(term)
 
     async def consume(term: Any) -> None:
         async def handle(message: Any) -> None:
@@ -57,17 +65,12 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
         if way == "holder":
             await client.locks.lock(name, ttl=TTL).acquire()
         say("ready")
-        await client.elections.run(name, consume if way == "consumer" else work, ttl=TTL)
+        await client.elections.run(name, lead, ttl=3 if way == "hanging" else TTL)
         say("returned")
 
 
 def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
     def work(term: Any) -> None:
-        if way == "chained-after-job":
-            with patch.object(signal, "signal", wraps=signal.signal) as installing:
-                client.jobs.once(name, lambda: None)
-            if any(call.args[1] is signal.SIG_DFL for call in installing.call_args_list):
-                os._exit(1)  # A signal at that moment would have skipped the cleanup.
         if is_main:
             install_later_handler(way)
             client.cluster.ping()
@@ -79,12 +82,32 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
                 with contextlib.suppress(*([BaseException] if way == "stubborn" else [])):
                     time.sleep(3600 if way == "asleep" else STEP_SECONDS)
         finally:
-            time.sleep(10 * STEP_SECONDS)
+            time.sleep(3600 if way == "hanging" else 10 * STEP_SECONDS)
             client.kv.put(name, "clean", guard=term)
             say("cleaned")
+            if way == "closing":
+                client.close()
+                say("closed")
+
+    def lead(term: Any) -> None:
+        if way == "after-job":
+            client.jobs.once(name, lambda: None)
+        elif way == "nested":
+            client.elections.run(f"{name}/inner", work, ttl=TTL)
+        elif way == "parent":  # The child ends when the test closes the pipe.
+            fork.Process(target=os.read, args=[os.dup(0), 1]).start()
+        elif way == "forking":
+            for _ in range(30):
+                child = fork.Process(target=os.read, args=[os.dup(0), 1])
+                child.start()
+                child.terminate()
+                child.join()
+        work(term)
+
+    fork = multiprocessing.get_context("fork")
 
     def run() -> None:
-        client.elections.run(name, work, ttl=TTL)
+        client.elections.run(name, lead, ttl=3 if way == "hanging" else TTL)
         say("returned")
 
     with sync.Client(url, grace=0.2 if way == "stubborn" else TTL) as client:
@@ -97,7 +120,7 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
         thread = threading.Thread(target=run, daemon=True)
         thread.start()
         # Only the main thread can install the handler, which it does in its next call.
-        while not callable(_signal.getsignal(signal.SIGTERM)):
+        while not callable(signal.getsignal(signal.SIGTERM)):
             client.cluster.ping()
         install_later_handler(way)
         say("ready")
@@ -108,16 +131,21 @@ def install_later_handler(way: str) -> None:
     """Install a handler during `run`, in one of the ways that libraries use."""
     previous = signal.getsignal(signal.SIGTERM)
 
-    def chain_or_exit(*arguments: Any) -> None:
-        if callable(previous):
-            previous(*arguments)
-        else:
-            os._exit(OWN_STATUS)
-
-    if way.startswith("chained") or (way == "unless-handled" and previous is signal.SIG_DFL):
-        signal.signal(signal.SIGTERM, chain_or_exit)
+    if way == "chained" and callable(previous):
+        signal.signal(signal.SIGTERM, lambda *arguments: previous(*arguments))
     elif way == "restored":
-        signal.signal(signal.SIGTERM, signal.signal(signal.SIGTERM, chain_or_exit))
+        signal.signal(signal.SIGTERM, signal.signal(signal.SIGTERM, signal.SIG_IGN))
+
+
+def run_job(url: str, name: str, way: str) -> None:
+    def work() -> None:
+        if way == "handler-in-c-during-job":
+            faulthandler.register(signal.SIGTERM)
+
+    with sync.Client(url) as client:
+        client.jobs.once(name, work)
+        say("ready")
+        sys.stdin.readline()
 
 
 def main(url: str, name: str, client: str, way: str) -> None:
@@ -127,6 +155,8 @@ def main(url: str, name: str, client: str, way: str) -> None:
         faulthandler.register(signal.SIGTERM)
     if client == "async":
         asyncio.run(lead_in_task(url, name, way))
+    elif client == "job":
+        run_job(url, name, way)
     else:
         lead_in_thread(url, name, way, is_main=client == "sync")
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import gc
 import pickle
-import threading
 from contextlib import asynccontextmanager, closing, contextmanager, suppress
 
 import pytest
@@ -19,7 +18,6 @@ from coordinator_sdk import (
     WouldDeadlock,
     sync,
 )
-from coordinator_sdk._connection.losses import _warn_once_about_truth
 from tests.sdk.blocking.children import in_child
 
 pytestmark = pytest.mark.medium
@@ -60,22 +58,11 @@ def test_entering_an_acquired_lock_names_the_right_spelling(client):
 
 
 @pytest.mark.parametrize("event_of", [lambda lock: lock.lost, lambda lock: lock._inner.lost])
-def test_an_event_in_a_condition_warns_once(client, caplog, event_of):
-    _warn_once_about_truth.cache_clear()
+def test_an_event_is_not_a_condition(client, event_of):
     with client.locks.lock("l") as lock:
-        assert [bool(event_of(lock)) for _ in range(3)] == [True] * 3
+        with pytest.raises(TypeError):
+            bool(event_of(lock))
         assert not lock.asked_to_leave
-    (record,) = caplog.records
-    assert "is_set()" in record.message
-    assert __file__ in record.stack_info
-
-
-def test_lost_can_be_passed_as_an_optional_stop_event(client):
-    lock = client.locks.lock("l").acquire()
-    stops = [lost or threading.Event() for lost in (lock.lost, lock._inner.lost)]
-    client.locks.force_release("l", "stuck")
-    lock.lost.wait()
-    assert [stop.is_set() for stop in stops] == [True, True]
 
 
 @pytest.mark.parametrize("reentrant", [False, True])
@@ -139,7 +126,7 @@ def test_a_lock_does_not_keep_the_variables_of_a_failed_block(client):
 
 
 def test_errors_have_public_names(unused_tcp_port):
-    client = sync.Client(f"http://127.0.0.1:{unused_tcp_port}", connect_timeout=0.05)
+    client = sync.Client(f"http://127.0.0.1:{unused_tcp_port}", timeout=0.05)
     with closing(client), pytest.raises(SessionLost) as raised:
         client.locks.lock("l").try_acquire()
     assert raised.typename == "ConnectFailed"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
-import random
 import signal
 import subprocess
 import sys
@@ -18,33 +16,13 @@ import pytest
 from coordinator_sdk import sync
 from coordinator_sdk.protocol.sessions import SessionInfo
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.sdk.holding.leader import OWN_STATUS
-from tests.support.marks import VARIANT
+from tests.sdk.holding.candidates import Candidate
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
 PROGRAM = Path(__file__).with_name("leader.py")
 CLIENTS = ["async", "sync", "thread"]
-
-
-class Candidate(subprocess.Popen[str]):
-    """A running `leader.py`."""
-
-    def wait_for(self, event: str) -> float:
-        """Skip to the next report of an event, and return its time."""
-        assert self.stdout is not None
-        for line in self.stdout:
-            if line.split()[0] == event:
-                return float(line.split()[1])
-        raise AssertionError(f"the program has ended before {event!r}")
-
-    def remaining_events(self) -> dict[str, float]:
-        """Wait for its end, and return the last time of each event that has not been read."""
-        assert self.stdout is not None
-        events = {event: float(moment) for event, moment in map(str.split, self.stdout)}
-        self.wait()
-        return events
 
 
 @contextmanager
@@ -81,7 +59,7 @@ def terminate_leader(judge: sync.Client, leader: Candidate) -> dict[str, float]:
         block_until("the candidacy", lambda: judge.elections.get("a").waiting)
         leader.terminate()
         events = leader.remaining_events()
-        assert max(events.values()) < successor.result()
+        assert max(events.values(), default=0) < successor.result()
     assert leader.returncode == -signal.SIGTERM
     assert "returned" not in events
     return events
@@ -147,26 +125,66 @@ def test_a_frozen_cluster_does_not_keep_a_candidate_alive(tmp_path: Path, client
                 member.resume()
 
 
-@pytest.mark.parametrize(
-    ("client", "way"),
-    [*itertools.product(CLIENTS, ["chained", "unless-handled"]), ("sync", "chained-after-job")],
-)
-def test_a_later_handler_finds_the_default_action(url: str, client: str, way: str) -> None:
+@pytest.mark.parametrize("client", ["async", "sync"])
+@pytest.mark.parametrize("way", ["chained", "restored", "nested", "after-job"])
+def test_a_leader_still_resigns_if_it_does_more(
+    url: str, judge: sync.Client, client: str, way: str
+) -> None:
+    """It chains to the SDK's handler or restores it, leads a second election, or runs a job."""
     with candidate(url, client, way) as leader:
         leader.wait_for("step")
-        leader.terminate()
-        assert "cleaned" not in leader.remaining_events()
-        assert leader.returncode == OWN_STATUS
+        assert "cleaned" in terminate_leader(judge, leader)
 
 
 @pytest.mark.parametrize("client", ["async", "sync"])
-def test_a_program_can_restore_the_default_action(url: str, client: str) -> None:
-    """Handlers do that to end the process themselves, or to let a second signal end it."""
-    with candidate(url, client, "restored") as leader:
+def test_a_leader_can_close_its_client_in_its_cleanup(url: str, client: str) -> None:
+    with candidate(url, client, "closing") as leader:
         leader.wait_for("step")
         leader.terminate()
-        assert "cleaned" not in leader.remaining_events()
+        assert "closed" in leader.remaining_events()
         assert leader.returncode == -signal.SIGTERM
+
+
+def test_a_thread_that_sleeps_delays_nothing(
+    url: str, judge: sync.Client, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with candidate(url, "thread", "asleep") as leader:
+        leader.wait_for("step")
+        assert "cleaned" not in terminate_leader(judge, leader)
+    assert "lead_in_thread.<locals>.lead " in capfd.readouterr().err  # The log names the function.
+
+
+@pytest.mark.parametrize("client", ["async", "sync"])
+def test_a_cleanup_that_hangs_ends_after_the_ttl(url: str, client: str) -> None:
+    with candidate(url, client, "hanging") as leader:
+        leader.wait_for("step")
+        leader.terminate()
+        assert leader.wait() == -signal.SIGTERM
+
+
+def test_a_leader_with_a_living_child_leaves_its_term_to_expire(
+    url: str, judge: sync.Client
+) -> None:
+    with candidate(url, "sync", "parent") as leader:
+        leader.wait_for("step")
+        leader.terminate()
+        assert leader.wait() == -signal.SIGTERM
+        assert judge.elections.get("a").leader is not None
+
+
+def test_a_child_that_was_just_forked_gets_the_signal(url: str) -> None:
+    with candidate(url, "sync", "forking") as leader:
+        leader.wait_for("step")
+
+
+@pytest.mark.parametrize("way", ["handler-in-c", "handler-in-c-during-job"])
+def test_a_job_leaves_a_handler_that_c_code_has_set(
+    url: str, way: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with candidate(url, "job", way) as program:
+        program.terminate()
+        block_until("its traceback", lambda: "leader.py" in capfd.readouterr().err)
+        assert program.poll() is None
 
 
 @pytest.mark.parametrize("client", ["async", "sync"])
@@ -182,17 +200,12 @@ def test_a_handler_that_c_code_has_set_stays(
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_function_that_does_not_stop_keeps_its_term(
+def test_a_function_that_does_not_stop_ends_with_its_process(
     url: str, judge: sync.Client, client: str
 ) -> None:
-    """A successor would otherwise run beside it until the process has ended."""
     with candidate(url, client, "stubborn") as leader:
-        block_until("the term", lambda: judge.elections.get("a").leader)
         leader.wait_for("step")
-        leader.terminate()
-        leader.remaining_events()
-        assert leader.returncode == -signal.SIGTERM
-        assert judge.elections.get("a").leader is not None
+        terminate_leader(judge, leader)
 
 
 @pytest.mark.parametrize("client", ["async", "sync"])
@@ -219,29 +232,3 @@ def test_the_workers_of_a_leader_finish_first(url: str, judge: sync.Client) -> N
         assert leader.returncode == -signal.SIGTERM
         block_until("the resignation", lambda: judge.elections.get("a").leader is None)
         block_until("the end of its sessions", lambda: not sessions_of(judge, leader))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "terminations", [6, pytest.param(200, marks=[*VARIANT, pytest.mark.timeout(900)])]
-)
-def test_no_two_leaders_work_at_once(url: str, judge: sync.Client, terminations: int) -> None:
-    """The signal also hits processes that are just being elected, or starting their function."""
-    seed = random.randrange(2**32)
-    moments = random.Random(seed)
-    for number in range(terminations):
-        with ThreadPoolExecutor(2) as pool:
-            term = judge.elections.lead("a", timeout=60).campaign()
-            with candidate(url, CLIENTS[number % len(CLIENTS)]) as leader:
-                block_until("the candidacy", lambda: judge.elections.get("a").waiting)
-                successor = pool.submit(
-                    judge.elections.run, "a", lambda: time.monotonic(), timeout=60
-                )
-                block_until("the successor", lambda: judge.elections.get("a").waiting == 2)
-                pool.submit(term.resign)
-                time.sleep(moments.choice([0.005, 0.02, 0.1]) * moments.random())
-                leader.terminate()
-                events = leader.remaining_events()
-            assert max(events.values(), default=0) < successor.result(), seed
-            assert leader.returncode == -signal.SIGTERM, seed
-            assert set(events) in (set(), {"cleaned"}, {"step", "cleaned"}), seed

@@ -1,6 +1,7 @@
 """Every way to select instances agrees with one table, which the TypeScript client shares."""
 
 import json
+from functools import partial
 from pathlib import Path
 
 import httpx
@@ -70,30 +71,22 @@ async def test_pickers_and_transports_select_by_tags_and_version(client):
                 assert "".join(transport._loans["web"].picker.hosts()) == selects, wanted
 
 
-async def test_a_range_warns_once_about_versions_that_it_cannot_compare(client, caplog):
-    await client.services.register("plain", address="a", version="1.0")
-    await client.services.register("plain", address="b")
-    assert not await client.services.discover("plain", version=">=2.2.7")
-    assert not caplog.messages
+@pytest.mark.parametrize(
+    "wanted",
+    [
+        *({"version": text} for text in ("^1.2", "~1.2", "1.*", "1.x", ">=x", "==2.3.0-canary.4")),
+        {"tags": {"env": "prod"}},
+        {"statuses": ["healthy"]},
+    ],
+)
+async def test_a_filter_that_would_select_wrongly_is_refused_everywhere(client, wanted):
+    with pytest.raises(InvalidRequest):
+        await client.services.discover("web", **wanted)
     async with client.cache(services=["web"]) as copy:
-        for _ in range(2):
-            await client.services.discover("web", version=">=2.2.7")
-            copy.picker("web", version=">=2.2.7").hosts()
-        [warning] = caplog.messages
-        assert "2.3.0-SNAPSHOT" in warning
-        copy.picker("web", version=">=2.2.8").hosts()
-        assert len(caplog.messages) == 2
-
-
-async def test_what_discover_rejects_is_a_warning_elsewhere(client, caplog):
-    """Earlier releases accepted these arguments everywhere but in `discover`."""
-    await client.services.register("web", address="epoch", version="1!2.0")
-    for wanted in ({"statuses": ["healthy"]}, {"version": "1!2.0"}):
-        with pytest.raises(InvalidRequest):
-            await client.services.discover("web", **wanted)
-    async with client.services.watch("web", statuses=["healthy", "warning"]) as watch:
-        assert ids(await anext(watch)) == "c"
-    async with client.cache(services=["web"]) as copy:
-        assert not copy.instances("web", statuses=["healthy"])
-        assert copy.picker("web", version="1!2.0").hosts() == ["epoch"]
-    assert [message.partition(":")[0] for message in caplog.messages] == ["statuses", "version"]
+        if "statuses" in wanted:
+            calls = [partial(copy.instances, "web"), partial(client.services.watch, "web")]
+        else:
+            calls = [partial(copy.picker, "web"), client.services.transport]
+        for call in calls:
+            with pytest.raises(InvalidRequest):
+                call(**wanted)

@@ -58,12 +58,11 @@ async def denies() -> bool:
 
 
 async def test_a_check_fails_if_it_raises_or_returns_false() -> None:
-    """A check's exception is the reason; its return value is ignored unless it is False."""
+    """A check's exception is the reason; so is a return value of False."""
     for check, reason in (
         (fails, "ConnectionError: refused by db1"),
         (denies, "it returned False"),
         (lambda: None, ""),
-        (lambda: 0, ""),
         (lambda: denies(), "it returned False"),
         (lambda: [][0], "IndexError: list index out of range"),
     ):

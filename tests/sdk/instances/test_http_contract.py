@@ -266,18 +266,16 @@ def test_a_failed_lookup_is_an_error_of_the_library(lab, monkeypatch):
 
 
 @pytest.mark.medium
-def test_max_retries_applies_to_other_hosts_and_a_call_by_name_says_so(caplog):
+def test_max_retries_applies_to_other_hosts_only():
     with contextlib.ExitStack() as stack:
         lab = Lab(Requests, stack)
         web, outside = (lab.server(name, status=503) for name in ("web", "outside"))
         caller = lab.caller(web)
         caller.router.max_retries = urllib3.Retry(2, status_forcelist=[503], raise_on_status=False)
         caller.request("GET", f"http://127.0.0.1:{outside.port}/")
-        assert "max_retries" not in caplog.text
         for _ in range(2):
             caller.request("GET", "http://web/")
         assert (len(outside.requests), len(web.requests)) == (3, 2)
-        assert caplog.text.count("max_retries") == 1
 
 
 def test_the_adapter_validates_its_pool_size():

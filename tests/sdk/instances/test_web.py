@@ -24,11 +24,13 @@ from coordinator_sdk import (
     Instance,
     InvalidRequest,
     Leadership,
+    NotHeld,
     RetryPolicy,
     Session,
     web,
 )
 from coordinator_sdk._connection.endpoints import parse_endpoint
+from coordinator_sdk._grants import campaigns
 from coordinator_sdk.errors import ClientClosed
 from coordinator_sdk.sessions import Sessions
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
@@ -263,15 +265,10 @@ async def test_a_worker_that_was_stopped_during_its_startup_does_not_register() 
 
 
 @pytest.mark.medium
-async def test_a_worker_is_warned_only_of_changes_that_have_no_effect(
-    server: CoordinatorProcess, client: Client, caplog: pytest.LogCaptureFixture
+async def test_a_change_that_has_no_effect_in_a_worker_is_refused(
+    server: CoordinatorProcess, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A change that the owner makes too is not reported, and a repeated one is reported once."""
-
-    def reported() -> list[str]:
-        source = shared_registration.__file__
-        return [record.args[0] for record in caplog.records if record.pathname == source]
-
+    """A change that the owner makes too succeeds."""
     async with (
         listening() as port,
         Client(server.url) as second,
@@ -281,18 +278,17 @@ async def test_a_worker_is_warned_only_of_changes_that_have_no_effect(
         async with ServedPort(second, "ignored", port) as served:
             await wait_for(lambda: state(first_served) == "standby" and served.registration)
             standby, owner = first_served.registration, served.registration
-            for registration in (owner, standby):
-                await registration.update(tags=["b", "a"], metadata={"rack": "r7"})
-                await registration.set_status("warning")
-                await wait_for(lambda: standby._listed.status == "warning")
+            change = {"tags": ["b", "a"], "metadata": {"rack": "r7"}}
+            await owner.update(**change)
+            await wait_for(lambda: standby._listed.tags)
+            await standby.update(**change)
             await standby._describe({"zone": "eu"})
-            await standby.update(weight=7)
-            await standby.set_status("warning")
-            await standby.update(weight=7)
-            await wait_for(reported)
-            await standby.drain()
-            await wait_for(lambda: "status" in reported())
-            assert reported() == ["weight", "status"]
+            monkeypatch.setattr(shared_registration, "_AGREE_SECONDS", 0)
+            with pytest.raises(NotHeld):
+                await standby.update(weight=7)
+            with pytest.raises(NotHeld):
+                await standby.drain()
+            await owner.drain()
 
 
 async def test_one_instance_id_on_two_ports_is_reported(
@@ -479,6 +475,7 @@ async def test_once_and_leader_only_run_in_one_process(client: Client) -> None:
             service="fleet", port=free_port(), version="1", once=[migrate], leader_only=[lead]
         )
 
+    handler = signal.getsignal(signal.SIGTERM)
     async with contextlib.AsyncExitStack() as first:
         await first.enter_async_context(process(1)())
         await wait_for(lambda: leading)
@@ -489,6 +486,7 @@ async def test_once_and_leader_only_run_in_one_process(client: Client) -> None:
             await first.aclose()
             await wait_for(lambda: leading == [1, 2])
     assert migrated == [1]
+    assert signal.getsignal(signal.SIGTERM) == handler
 
 
 async def test_a_process_that_handed_over_can_lead_again(client: Client) -> None:
@@ -513,36 +511,27 @@ async def test_a_process_that_handed_over_can_lead_again(client: Client) -> None
     assert leading[:4] == [1, 2, 1, 2]
 
 
-async def test_once_without_a_version_runs_in_every_process_in_turn() -> None:
-    """Without a version the work runs at each start, and never concurrently."""
-    running = most = count = 0
-
+def test_a_list_of_once_functions_needs_a_version() -> None:
     async def migrate() -> None:
-        nonlocal running, most, count
-        running, count = running + 1, count + 1
-        most = max(most, running)
-        await asyncio.sleep(0)
-        running -= 1
+        pass
 
-    async def start() -> None:
-        async with coordinated(service="turns", port=free_port(), once=[migrate])():
-            pass
-
-    await asyncio.gather(*(start() for _ in range(3)))
-    assert (count, most) == (3, 1)
+    with pytest.raises(InvalidRequest):
+        coordinated(service="turns", port=8000, once=[migrate])
+    coordinated(service="turns", port=8000, once={"migrate": migrate})
 
 
 async def test_a_failed_leader_task_is_restarted(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """A leader's task that raises is logged and called again; one that returns is not."""
-    monkeypatch.setattr(web, "RESTART_SECONDS", 0.001)
+    """A leader's task that raises is logged and called again."""
+    monkeypatch.setattr(campaigns, "RESTART_SECONDS", 0.001)
     calls: list[int] = []
 
     async def flaky() -> None:
         calls.append(1)
         if len(calls) < 3:
             raise ValueError("flaky")
+        await asyncio.Event().wait()
 
     async with coordinated(service="flaky", port=free_port(), leader_only={"flaky": flaky})():
         await wait_for(lambda: len(calls) == 3)
@@ -574,7 +563,7 @@ async def test_background_work_outlasts_a_stray_cancellation(
     fail: Callable[[], Awaitable[None]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A leader's task, a health check and a callback are all called again."""
-    monkeypatch.setattr(web, "RESTART_SECONDS", 0.001)
+    monkeypatch.setattr(campaigns, "RESTART_SECONDS", 0.001)
     calls: Counter[str] = Counter()
 
     async def work(kind: str, *_: object) -> None:
@@ -646,7 +635,7 @@ async def test_startup_waits_for_once_functions_during_an_outage(
         steps.append("migrated")
 
     async def start() -> None:
-        async with coordinated(service="waiting", port=free_port(), once=[migrate], drain=0)():
+        async with coordinated(service="waiting", port=free_port(), once={"m": migrate}, drain=0)():
             steps.append("serving")
 
     former = signal.signal(signal.SIGTERM, lambda *_: steps.append("signalled"))
@@ -689,11 +678,13 @@ async def test_startup_tasks_outlast_call_timeouts(
 
     async def lead() -> None:
         led.set()
+        await asyncio.Event().wait()
 
     monkeypatch.setattr(Sessions, "shared", answer_late)
     app = coordinated(
         service="patient",
         port=free_port(),
+        version="1",
         once=[migrate],
         leader_only=[lead],
         client=lambda: Client(retry=RetryPolicy(base=0.001, cap=0.01)),
@@ -705,19 +696,22 @@ async def test_startup_tasks_outlast_call_timeouts(
 
 
 async def test_an_application_under_coordctl_run_does_not_register(
-    client: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Under a parent of the same service it does not register again; if that parent takes no
-    reports, a warning names the arguments that have no effect."""
+    reports, arguments that would have no effect are refused."""
     async with listening() as port:
         monkeypatch.setenv(web.SERVICE_VARIABLE, "other")
         app = coordinated(service="child", port=port, zone="a", check=lambda: True)
         async with app():
             await wait_for(lambda: app.registration)
         monkeypatch.setenv(web.SERVICE_VARIABLE, "child")
-        async with app():
-            assert app._served is None
-    assert "ignored: zone=, check=" in caplog.text
+        with pytest.raises(InvalidRequest):
+            async with app():
+                pass
+        plain = coordinated(service="child", port=port)
+        async with plain():
+            assert plain._served is None
 
 
 async def test_declarations_are_checked_and_need_a_running_application() -> None:

@@ -27,7 +27,7 @@ const features = {
   locks: () => contend(client.locks.request.bind(client.locks)),
   elections: () => contend(client.elections.campaign.bind(client.elections)),
   async registration() {
-    const registration = await client.services.register(name, { port: 80 });
+    const registration = await client.services.register(name, { address: "127.0.0.1", port: 80 });
     await ended;
     await registration.deregister();
   },

@@ -182,5 +182,6 @@ for name, check in list(globals().items()):
     if name.startswith("check_"):
         os.write(2, f"{name}\n".encode())
         check()
-client.services.register(NAME, port=8000, ttl=600)  # The test checks that the exit removes it.
+# The test checks that the exit removes it.
+client.services.register(NAME, address="127.0.0.1", port=8000, ttl=600)
 atexit.register(green.spawn, os._exit, 1)  # No greenlet may run while the exit releases locks.

@@ -17,7 +17,8 @@ sync_client = sync.Client()
 
 def visit():
     client = sync_client
-    client.services.register("visitors", port=8000, ttl=TTL)  # Only the exit removes it.
+    # Only the exit removes it.
+    client.services.register("visitors", address="127.0.0.1", port=8000, ttl=TTL)
     with client.topics.subscribe("visits") as messages:
         with client.locks.lock("counter", ttl=TTL) as lock:
             last = client.kv.get("count")
@@ -29,7 +30,7 @@ def visit():
 
 async def visit_asynchronously(client):
     async with (
-        client.services.register("visitors", port=8000, ttl=TTL),
+        client.services.register("visitors", address="127.0.0.1", port=8000, ttl=TTL),
         client.topics.subscribe("visits") as messages,
     ):
         async with client.locks.lock("counter", ttl=TTL) as lock:

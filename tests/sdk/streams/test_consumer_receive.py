@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from concurrent.futures import ThreadPoolExecutor
-from contextvars import ContextVar
 from typing import Any
 
 import pytest
@@ -244,23 +243,3 @@ async def test_later_polls_do_not_prolong_an_earlier_one(client: Client, monkeyp
         assert len(polls) <= 3
         monkeypatch.undo()
         assert not any(await asyncio.gather(*polls))
-
-
-async def test_handlers_do_not_inherit_the_context_of_the_first_call(member, client: Client):
-    tenant, seen = ContextVar("tenant", default=None), []
-    unconnected = Client(member.url, namespace=client.namespace)
-
-    @unconnected.topics.handler("orders", group="billing")
-    async def handle(message: ReceivedMessage) -> None:
-        seen.append(tenant.get())
-
-    async def serve_request() -> None:
-        tenant.set("alice")
-        await publish(unconnected, 1)
-
-    try:
-        await asyncio.create_task(serve_request())
-        await until(lambda: seen)
-    finally:
-        await unconnected.close()
-    assert seen == [None]

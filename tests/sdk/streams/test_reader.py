@@ -100,9 +100,11 @@ async def test_an_addition_is_cancelled_or_overtaken(client: Client) -> None:
 async def test_a_gap_or_a_refusal_ends_only_its_pattern(client: Client) -> None:
     async with client.topics.reader() as reader:
         await reader.add("healthy")
-        with pytest.raises(InvalidRequest) as refusal:
-            await reader.add("a.>.b")
-        assert refusal.value.details["pattern"] == "a.>.b"
+        for invalid in ("a.>.b", "a.#"):
+            with pytest.raises(InvalidRequest) as refusal:
+                await reader.add(invalid)
+            assert refusal.value.details["pattern"] == invalid
+            assert await reader.remove(invalid) is None
         await reader.add("gone.*")
         checkpoint = await reader.remove("gone.*")
         await client.topics.publish("gone.1", "")

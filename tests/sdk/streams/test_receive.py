@@ -33,7 +33,10 @@ KINDS: dict[str, tuple[Call, Call]] = {
     "listener": (lambda c: c.topics.listen("a"), lambda c: c.topics.signal("a", "1")),
     "keys": (lambda c: c.kv.watch("a"), lambda c: c.kv.put("a", "1")),
     "resync": (lambda c: c.kv.watch("a", resync=True), lambda c: c.kv.put("a", "1")),
-    "service": (lambda c: c.services.watch("a"), lambda c: c.services.register("a", port=1)),
+    "service": (
+        lambda c: c.services.watch("a"),
+        lambda c: c.services.register("a", address="127.0.0.1", port=1),
+    ),
     "election": (lambda c: c.elections.observe("a"), lambda c: c.elections.lead("a").campaign()),
 }
 """How to open each kind of stream, and how to cause an item."""

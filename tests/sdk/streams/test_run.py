@@ -12,6 +12,7 @@ import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -292,30 +293,25 @@ def decorated(function: Any) -> Any:
 
 class Scheduler:
     def start(self, *args: Any) -> Any:
-        return args[0]
+        return args and args[0]
 
 
 @pytest.mark.parametrize(
-    ("function", "gets_term", "warns"),
+    ("function", "gets_term"),
     [
-        (lambda term=None: term, True, False),
-        (lambda anything: anything, True, False),
-        (lambda paused=False: paused, False, False),
-        (lambda config=None: config, True, True),
-        (lambda *args: args[0], True, False),
-        (decorated(lambda term: term), True, False),
-        (Scheduler().start, True, True),
+        (lambda term=None: term, True),
+        (lambda anything: anything, True),
+        (lambda paused=False: paused, False),
+        (lambda config=None: config, False),
+        (lambda *args: args[0], True),
+        (decorated(lambda term: term), True),
+        (Scheduler().start, False),
     ],
 )
-def test_an_optional_parameter_gets_the_term_only_if_it_may_be_meant_for_it(
-    sync_client: sync.Client,
-    caplog: pytest.LogCaptureFixture,
-    function: Any,
-    gets_term: bool,
-    warns: bool,
+def test_an_optional_parameter_gets_the_term_only_if_it_is_meant_for_it(
+    sync_client: sync.Client, function: Any, gets_term: bool
 ) -> None:
     assert isinstance(sync_client.elections.run("a", function), sync.Leadership) == gets_term
-    assert any(each.levelno == logging.WARNING for each in caplog.records) == warns
 
 
 async def test_a_term_that_closing_prevents_causes_no_warning(
@@ -406,14 +402,21 @@ def test_a_thread_is_not_blamed_while_it_waits_for_the_cluster(
     assert ["'ignoring'" in report for report in reports] == [True]
 
 
-async def test_a_leader_only_function_that_returns_is_reported(
-    member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
+async def test_a_leader_only_function_that_returns_stops_the_application(
+    member: CoordinatorProcess, client: Client
 ) -> None:
-    app = coordinated(
-        service="s", port=free_port(), leader_only=[value_of], client=lambda: Client(member.url)
-    )
-    async with app():
-        await until(lambda: "s/value_of has returned" in caplog.text, interval=0.01)
+    """Its term is left to expire, because a scheduler that it has started may still run."""
+    make = partial(Client, member.url, namespace=client.namespace)
+    app = coordinated(service="s", port=free_port(), leader_only=[value_of], client=make)
+
+    async def serve() -> None:
+        async with app():
+            await asyncio.Event().wait()
+
+    with pytest.raises(InvalidRequest):
+        await asyncio.create_task(serve())
+    election = await client.elections.get("s/value_of")
+    assert election.leader is not None
 
 
 class Leaders:

@@ -64,7 +64,10 @@ def test_a_lease_ends_when_its_time_has_passed(
 
 def test_a_live_client_keeps_what_it_holds(server: EmbeddedCoordinator, near: sync.Client) -> None:
     """Clients of this process renew their sessions, however much time passes."""
-    with near.locks.lock("kept", ttl=10) as lock, near.services.register("kept", port=1):
+    with (
+        near.locks.lock("kept", ttl=10) as lock,
+        near.services.register("kept", address="127.0.0.1", port=1),
+    ):
         server.clock.advance(365 * 86_400)
         assert lock.held
         assert near.locks.get("kept").holder is not None
@@ -142,7 +145,10 @@ async def test_a_session_expires(server: EmbeddedCoordinator) -> None:
 
 async def test_an_instance_is_registered_again(server: EmbeddedCoordinator) -> None:
     """An instance whose session has expired registers again by itself."""
-    async with Client(server.url) as client, client.services.register("s", port=1):
+    async with (
+        Client(server.url) as client,
+        client.services.register("s", address="127.0.0.1", port=1),
+    ):
         changes = client.services.watch("s")
         assert len(await anext(changes)) == 1
         server.expire_sessions()

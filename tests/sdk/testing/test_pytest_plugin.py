@@ -44,6 +44,7 @@ def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Pa
     """The tests that the page shows pass in a fresh folder, without a conftest."""
     files = blocks(repository / "docs/howto/testing.md")
     del files["pytest.ini"], files["test_shop.py"]  # See test_shared_server.py.
+    del files["test_permissions.py"]  # See test_namespace_and_role.py.
     for name, text in files.items():
         (project.path / name).write_text(text)
     project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=7)
@@ -119,7 +120,7 @@ def test_a_leaked_grant_fails_the_test(project: pytest.Pytester) -> None:
             await coordinator_client.elections.lead("async").campaign()
 
         async def test_registration(coordinator_client):
-            await coordinator_client.services.register("service", port=1)
+            await coordinator_client.services.register("service")
 
         @pytest.mark.coordinator_may_hold("allowed")
         def test_some(coordinator_sync_client):

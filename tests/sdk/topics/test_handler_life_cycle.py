@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import subprocess
 import sys
 import threading
@@ -43,7 +42,7 @@ asyncio.run(main())
 ENDS = """
 import sys, threading
 from coordinator_sdk.sync import Client
-client, began = Client(sys.argv[1]), threading.Event()
+client, began = Client(sys.argv[1]).connect(), threading.Event()
 
 @client.topics.handler("ends", group="ends", tries=1, ttl=300)
 def handle(message):
@@ -54,11 +53,9 @@ client.topics.publish("ends", "")
 began.wait()
 """
 FORKS = """
-import os, sys, time
+import os, sys
 from coordinator_sdk.sync import Client
 client, how = Client(sys.argv[1]), sys.argv[2]
-if how != "helper":
-    import gunicorn.arbiter
 client.connect() if how == "both" else client.kv.get("settings")
 
 @client.topics.handler(how, group=how)
@@ -68,16 +65,12 @@ def handle(message):
 reading, writing = os.pipe()
 if not (child := os.fork()):
     os.close(writing)
-    if how != "neither":
-        client.connect()
     with client:
         client.topics.publish(how + "-done", "ready")
         os.read(reading, 1)
     os._exit(0)
 with client.topics.subscribe(how + "-done", start="earliest") as done:
     next(done)
-    while how == "child" and not client._inner._link.workers.is_stopping:
-        time.sleep(0.01)
     client.topics.publish_many([(how, "")] * 20)
     print(*{"child" if int(next(done).payload) == child else "parent" for _ in range(20)})
 """
@@ -117,10 +110,7 @@ def test_a_normal_exit_returns_the_running_message_unused(server):
 
 
 @pytest.mark.medium
-@pytest.mark.parametrize(
-    ("connects", "handles"),
-    [("child", "child"), ("both", "parent"), ("neither", "parent"), ("helper", "parent")],
-)
+@pytest.mark.parametrize(("connects", "handles"), [("child", "child"), ("both", "parent")])
 def test_handlers_run_in_the_process_that_connects_first(server, connects, handles):
     result = run(FORKS, server.url, connects)
     assert result.stdout.split() == [handles], result.stderr
@@ -208,17 +198,15 @@ async def test_a_leftover_cancellation_does_not_end_the_loop(client):
         assert consumer._is_closed
 
 
-def test_the_handlers_of_a_group_share_one_filter(caplog):
+def test_the_handlers_of_a_group_share_one_filter():
     async def handle(message): ...
 
     topics = Client().topics
     topics.handler("a", group="g", headers={"kind": "a"})(handle)
     topics.handler("b", group="g", headers={"kind": "a"})(handle)
-    with caplog.at_level(logging.WARNING):
-        topics.handler("a", group="g")(handle)
-    assert caplog.text.count("share one filter") == 1
-    with pytest.raises(InvalidRequest, match=r"^headers: "):
-        topics.handler("a", group="g", headers={"kind": "b"})(handle)
+    for headers in (None, {"kind": "b"}):
+        with pytest.raises(InvalidRequest, match=r"^headers: "):
+            topics.handler("a", group="g", headers=headers)(handle)
 
 
 async def test_the_delay_for_a_full_target_grows_and_starts_over(client, monkeypatch):

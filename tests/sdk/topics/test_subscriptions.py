@@ -10,12 +10,12 @@ from typing import Any
 import httpx
 import pytest
 
-from coordinator_sdk import Client, Subscription, TopicTruncated, sync
+from coordinator_sdk import Client, FutureRevision, Subscription, TopicTruncated, sync
 from coordinator_sdk.errors import ConnectionLost, InvalidRequest
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import CoordinatorProcess, running
 from coordinator_sdk.topics._message_stream import BUFFER_BYTES_MAX
-from tests.support.waiting import block_until, poll, until
+from tests.support.waiting import poll, until
 
 pytestmark = pytest.mark.process
 REQUEST_BYTES_MAX = 128 << 10
@@ -46,51 +46,38 @@ async def read_while(subscription: Subscription, topic: str) -> None:
         assert message.topic == topic
 
 
-async def test_positions_count_what_the_program_has_read(client: Client) -> None:
-    """A run that resumes from the positions gets the buffered messages, of unread topics too."""
-    await client.topics.publish("b", "old")
-    async with client.topics.subscribe(">") as first:
-        await client.topics.publish_many([("a", "1"), ("a", "2"), ("b", "3")])
-        await anext(first)
-        await until(lambda: len(first._stream.items) == 2)
-        assert first.positions == {"a": 1, "b": 1}
-    async with client.topics.subscribe(">", after=first.positions) as second:
-        assert [(await anext(second)).payload for _ in range(2)] == [b"2", b"3"]
+@pytest.mark.parametrize(
+    ("pattern", "after"), [(">", {"busy": 1}), ("quiet", {"busy": 1}), (">", {})]
+)
+async def test_positions_that_would_skip_a_quiet_topic_are_refused(
+    client: Client, pattern: str, after: dict[str, int]
+) -> None:
+    with pytest.raises(InvalidRequest) as refusal:
+        client.topics.subscribe(pattern, after=after)
+    assert refusal.value.details["field"] == "after"
+    async with client.topics.reader() as reader:
+        with pytest.raises(InvalidRequest):
+            await reader.add(pattern, after=after)
+    async with client.topics.subscribe(pattern) as first:
+        checkpoint = first.checkpoint
+    await client.topics.publish("quiet", "x")
+    for remedy in ({"start": "earliest"}, {"checkpoint": checkpoint}):
+        async with client.topics.subscribe(pattern, after=after, **remedy) as resumed:
+            assert (await anext(resumed)).topic == "quiet"
 
 
-async def test_a_saved_revision_that_the_cluster_has_not_reached_is_a_gap(client: Client) -> None:
-    """Positions from before a restore do not stop a subscriber that skips gaps."""
-    await client.topics.publish("a", "1")
-    saved = {"revision of >": 10**9}
-    async with client.topics.subscribe(
-        ">", start="earliest", after=saved, on_gap="continue"
-    ) as resumed:
-        await anext(resumed)
-        assert [gap.topic for gap in resumed.gaps] == [">"]
-        assert not saved.keys() & resumed.positions.keys()
-
-
-def test_synchronous_positions_count_what_the_program_has_read(member: CoordinatorProcess) -> None:
-    """The synchronous client does not count buffered messages either."""
-    with sync.Client(member.url) as client:
-        client.topics.publish_many([("read", "x")] * 5)
-        with client.topics.subscribe("read", start="earliest") as messages:
-            block_until("a position", lambda: messages.positions)
-            assert messages.positions == {"read": 0}
-            next(messages)
-            assert messages.positions == {"read": 1}
-
-
-async def test_positions_pass_a_gap_only_once_it_was_raised(client: Client) -> None:
-    """A program that stops before it sees `TopicTruncated` sees it in its next run."""
-    await client.topics.create("a", max_messages=1)
-    await client.topics.publish_many([("a", "x")] * 4)
-    async with client.topics.subscribe("a", after={"a": 1}) as messages:
-        await until(lambda: messages.closed)
-        assert messages.positions == {"a": 1}
-        with pytest.raises(TopicTruncated):
-            await anext(messages)
-        assert messages.positions == {"a": 3}
+async def test_positions_that_an_earlier_release_saved_resume_from_their_revision(
+    client: Client,
+) -> None:
+    """The revision stands for the topics that were deleted, and for those without a message."""
+    revision = (await client.topics.publish_many([("read", "1"), ("dropped", "1")])).revision
+    await client.topics.publish_many([("read", "2"), ("quiet", "1")])
+    saved = {"read": 1, "revision of >": revision, "progress of >": revision}
+    async with client.topics.subscribe(">", after=saved) as resumed:
+        messages = [await anext(resumed) for _ in range(2)]
+    assert {(each.topic, each.sequence) for each in messages} == {("read", 2), ("quiet", 1)}
+    with pytest.raises(FutureRevision):  # The cluster was restored.
+        await client.topics.subscribe(">", after={"revision of >": 1 << 52}).open()
 
 
 async def test_a_subscription_to_many_topics_survives_a_reconnect(client: Client) -> None:
@@ -100,7 +87,7 @@ async def test_a_subscription_to_many_topics_survives_a_reconnect(client: Client
             await client.topics.publish_many((uuid.uuid4().hex * 7, "x") for _ in range(250))
             for _ in range(250):
                 await anext(messages)
-        assert sum(map(len, messages.positions)) > REQUEST_BYTES_MAX
+        assert sum(map(len, messages._messages.point.positions)) > REQUEST_BYTES_MAX
         assert client._link._socket is not None
         client._link._socket.abort(ConnectionLost("by a test"))
         await client.topics.publish("next", "x")
@@ -263,8 +250,8 @@ async def test_an_unusable_checkpoint_is_refused(client: Client) -> None:
         "namespace": "other",
         "pattern": "a",
         "headers": {"a": "b"},
-        "revision": 10**9,
-        "position": 10**9,
+        "revision": 1 << 52,
+        "position": 1 << 52,
         "recent": {"a": -1},
     }
     values: list[Any] = ["text", {}, *(saved | {name: value} for name, value in changes.items())]
@@ -272,33 +259,3 @@ async def test_an_unusable_checkpoint_is_refused(client: Client) -> None:
         with pytest.raises(InvalidRequest) as raised:
             await client.topics.subscribe(">", checkpoint=value).open()
         assert raised.value.details["field"] == "checkpoint"
-
-
-async def test_unchanged_positions_are_measured_once(client, monkeypatch):
-    measured = []
-    monkeypatch.setattr(
-        "coordinator_sdk.topics._resume_point.may_be_refused", lambda *given: measured.append(given)
-    )
-    messages = client.topics.subscribe("a", after={"a": 1})
-    await messages.close()
-    assert [messages.positions for _ in range(3)] == [{"a": 1}] * 3
-    assert len(measured) == 1
-
-
-async def test_risky_positions_are_logged_once(
-    client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
-    many = {f"t{number}": 1 for number in range(9000)}
-    cases: list[tuple[str, dict[str, Any], int]] = [
-        (">", {"after": {"a": 1}, "start": "earliest"}, 0),
-        ("a", {"after": {"a": 1}}, 0),
-        (">", {"after": {"a": 1}}, 1),
-        (">", {"after": {"a": 1}}, 0),
-        (">", {"after": many, "start": "earliest"}, 1),
-    ]
-    for pattern, options, warnings in cases:
-        caplog.clear()
-        messages = client.topics.subscribe(pattern, **options)
-        await messages.close()
-        assert messages.positions == messages.positions == options["after"]
-        assert len(caplog.records) == warnings

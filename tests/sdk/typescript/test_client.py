@@ -94,7 +94,7 @@ def test_client_certificates(tmp_path: Path) -> None:
 def test_every_test_file_is_run() -> None:
     found = {path.name.removesuffix(".test.ts") for path in CLIENT.glob("test/*.test.ts")}
     separate = {"authentication", "standby", "failover", "credentials", "certificates", "leaks"}
-    assert found == {*QUICK, *SLOW, *separate, "tokens", "outages"}
+    assert found == {*QUICK, *SLOW, *separate, "tokens", "outages", "zones"}
 
 
 def test_errors_are_classified_as_in_python() -> None:

@@ -237,6 +237,12 @@ def run_synchronous_application(client, kind, first):
     return other.held, len(terms), len(client.services.discover("application"))
 
 
+def run_in_one_thread(url, namespace, kind, first):
+    """Closing the client releases only what the closing thread has acquired."""
+    with sync.Client(url, namespace=namespace) as client:
+        return run_synchronous_application(client, kind, first)
+
+
 PLACES = [
     in_the_loop,
     in_a_thread,
@@ -254,8 +260,7 @@ async def test_the_application_stops_and_starts_again(member, namespace, kind, p
     """Each way to ask is the first to notice the loss once."""
     for first in range(len(QUESTIONS[kind])):
         if place == "synchronous":
-            with sync.Client(member.url, namespace=namespace) as blocking:
-                result = await asyncio.to_thread(run_synchronous_application, blocking, kind, first)
+            result = await asyncio.to_thread(run_in_one_thread, member.url, namespace, kind, first)
         else:
             async with Client(member.url, namespace=namespace) as client:
                 result = await run_application(client, kind, first, place)

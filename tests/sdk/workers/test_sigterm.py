@@ -46,7 +46,7 @@ PROGRAM = Path(__file__).with_name("program.py")
 async def test_a_program_finishes_its_work(
     member: CoordinatorProcess, namespace: str, form: str, handler: str, status: int
 ) -> None:
-    """The work is settled, the program's own handler runs, and its sessions end."""
+    """The work is settled, the program's own handler runs, and a lock in use is kept."""
     arguments = (str(PROGRAM), form, handler, member.url, namespace)
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
@@ -81,7 +81,8 @@ async def test_a_program_finishes_its_work(
         else:
             group = await client.consumers.get("work")
             assert (group.waiting, group.under_way) == (0, 0)
-        assert await client.locks.lock("held").try_acquire()
+        is_killed = handler == "none" and form != "uvicorn" and not form.startswith("gunicorn")
+        assert await client.locks.lock("held").try_acquire() != is_killed
 
 
 @pytest.fixture

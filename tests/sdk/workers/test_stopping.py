@@ -27,6 +27,7 @@ from coordinator_sdk import (
     Question,
     sync,
 )
+from coordinator_sdk._parts.part import UNSTARTED
 from coordinator_sdk._workers.worker import TURN_SECONDS, Worker
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
@@ -342,7 +343,7 @@ def test_a_client_with_a_handler_that_never_connects_warns(
 ) -> None:
     client = sync.Client(member.url)
     client.topics.handler("work", group="work")(print)
-    block_until("the warning", lambda: "is not connected, so they do not run" in caplog.text)
+    block_until("the warning", lambda: UNSTARTED in caplog.text)
     client.close()
 
 
@@ -392,7 +393,7 @@ async def test_leaving_by_an_exception_leaves_no_failed_task(
                 client.config.follow("c", dict, defaults=True),
                 client.sessions.open(),
                 client.leases.grant(60),
-                client.services.register("c", port=1),
+                client.services.register("c", address="127.0.0.1", port=1),
                 client.limits.rate("c", 100).take(),
             ):
                 await left_open.enter_async_context(each)

@@ -13,7 +13,6 @@ import hpack
 
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
-from coordinator.server.http.protocol import HTTP2_PREFACE
 
 BIG = 1 << 30
 
@@ -96,10 +95,10 @@ class Grpc:
         """Send preface and settings, with windows that by default never block."""
         if settings is None:
             settings = {frames.INITIAL_WINDOW_SIZE: BIG}
-            self.writer.write(HTTP2_PREFACE + frames.settings_frame(settings))
+            self.writer.write(frames.PREFACE + frames.settings_frame(settings))
             self.writer.write(frames.window_update(0, BIG))
         else:
-            self.writer.write(HTTP2_PREFACE + frames.settings_frame(settings))
+            self.writer.write(frames.PREFACE + frames.settings_frame(settings))
 
     def headers(self, path: str, *extra: tuple[str, str], **replaced: str) -> bytes:
         """Encode the headers of a call."""

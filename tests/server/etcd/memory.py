@@ -22,7 +22,6 @@ from coordinator.operations import auth, cluster, keyspace
 from coordinator.server.etcd.call_metrics import ClientBytes
 from coordinator.server.etcd.http2.connection import Http2Connection
 from coordinator.server.etcd.server import http2, services
-from coordinator.server.http.protocol import HTTP2_PREFACE
 from coordinator.server.reauthorizer import Reauthorizer
 from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.protocol.kv import PutResult
@@ -160,7 +159,7 @@ class Memory:
         self.connection = created
         created.connection_made(self.transport)  # type: ignore[arg-type]
         if greets:
-            created.data_received(HTTP2_PREFACE + frames.settings_frame({}))
+            created.data_received(frames.PREFACE + frames.settings_frame({}))
             created.data_received(frames.window_update(0, 1 << 30))
             self.transport.frames()
 

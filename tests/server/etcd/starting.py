@@ -43,6 +43,22 @@ async def stopped(process: asyncio.subprocess.Process) -> int:
     return process.returncode
 
 
+@contextlib.asynccontextmanager
+async def alone(folder: Path, *arguments: str) -> AsyncIterator[int]:
+    """Run a cluster of one; return its client port."""
+    port = free_port()
+    url = f"http://127.0.0.1:{port}"
+    process, _ = await started(
+        *("--listen-client-urls", url, "--advertise-client-urls", url, "--data-dir", "alone"),
+        *("--listen-peer-urls", f"http://127.0.0.1:{free_port()}", *arguments),
+        folder=folder,
+    )
+    try:
+        yield port
+    finally:
+        await stopped(process)
+
+
 async def settled(port: int, members: int = 3) -> None:
     """Wait until a member serves with a leader: on a busy machine the first leaders don't last."""
     async with connected(port) as grpc:

@@ -129,7 +129,7 @@ async def test_grpc_and_our_api_read_the_same_data(
     ("path", "fields", "body"),
     [
         ("KV/Put", {"key": b"k", "lease": 99}, lambda: kv.Put(b"k", b"", 99)),
-        ("KV/Compact", {"revision": 1 << 40}, lambda: kv.Compact(1 << 40)),
+        ("KV/Compact", {"revision": 1 << 52}, lambda: kv.Compact(1 << 52)),
         ("Lease/LeaseGrant", {"ID": LEASE, "TTL": 5}, lambda: kv.LeaseGrant(5000, LEASE)),
         ("Lease/LeaseRevoke", {"ID": 99}, lambda: kv.LeaseRevoke(99)),
         ("Cluster/MemberRemove", {"ID": 99}, lambda: cluster.MemberRemove(99)),

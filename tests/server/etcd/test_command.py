@@ -109,7 +109,6 @@ def test_ignored_flags_cause_a_warning() -> None:
         "data-dir": "default.etcd",
         "auto-compaction-retention": "0",
         "auth-token": "simple",
-        "allowed-hosts": "*",
     }
     assert all(map(is_known, (*IGNORED, *OWN)))
 
@@ -123,8 +122,7 @@ def test_etcd_flags_are_translated() -> None:
     assert given.flags["allowed-hosts"] == "a,b"
     assert "allowed-origins" not in given.flags
     assert not any("host-whitelist" in line for line in given.warnings)
-    for everybody in ([], ["--host-whitelist=*"], ["--host-whitelist="]):
-        assert translate(everybody, {}).flags["allowed-hosts"] == "*"
+    assert translate(["--host-whitelist=*"], {}).flags["allowed-hosts"] == "*"
     assert translate(["-debug"], {}).flags["log-level"] == "debug"
     jwt = "jwt,pub-key=a,priv-key=b,sign-method=RS256,ttl=10m"
     assert translate([f"--auth-token={jwt}"], {}).flags["auth-token"] == jwt
@@ -185,7 +183,6 @@ def test_a_config_file_replaces_all_flags(tmp_path: Path) -> None:
             "insecure-open": "true",
             "auto-compaction-retention": "0",
             "auth-token": "simple",
-            "allowed-hosts": "*",
         }
 
 
@@ -288,3 +285,18 @@ async def test_only_the_leader_transfers_leadership(tmp_path: Path) -> None:
         async with connected(leading) as grpc:
             await grpc.call(f"{MAINTENANCE}MoveLeader", targetID=new)
             assert (await grpc.call(f"{MAINTENANCE}Status")).leader == new
+
+
+@pytest.mark.parametrize(
+    ("urls", "accepts_any"),
+    [
+        ("", False),
+        ("http://localhost:1,https://[::1]:2", False),
+        ("https://127.0.0.1:1", True),
+        ("http://127.0.0.1:1,http://0.0.0.0:2", True),
+    ],
+)
+def test_a_web_page_cannot_rebind_its_name_to_a_local_member(urls: str, accepts_any: bool) -> None:
+    """On a network, clients may use any of the member's names, as with etcd."""
+    flags = translate([], {"ETCD_LISTEN_CLIENT_URLS": urls}).flags
+    assert (flags.get("allowed-hosts") == "*") is accepts_any

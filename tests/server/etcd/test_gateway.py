@@ -100,7 +100,7 @@ async def test_transactions_take_both_spellings(member: Running) -> None:
         ("kv/put", {"key": "YQ="}, 400, 3, "illegal base64 data at input byte 3"),
         (
             "kv/range",
-            {"key": "YQ==", "revision": "99999"},
+            {"key": "YQ==", "revision": "4503599627370496"},
             400,
             11,
             "etcdserver: mvcc: required revision is a future revision",
@@ -364,7 +364,7 @@ async def test_calls_are_counted(member: Running, grpc: Grpc) -> None:
 
     for (labels, path), code, route, fields in (
         (revoke, "NotFound", "lease/revoke", {"ID": 99}),
-        (compact, "OutOfRange", "kv/compaction", {"revision": 1 << 50}),
+        (compact, "OutOfRange", "kv/compaction", {"revision": 1 << 52}),
     ):
         before = await counts(labels, code)
         with pytest.raises(Refused):

@@ -74,7 +74,7 @@ async def test_a_lease_is_renewed_over_a_socket(member: Running, grpc: Grpc) -> 
         await socket.send("nonsense")
         error = json.loads(await socket.recv())["error"]
         assert (error["code"], error["grpc_code"]) == (3, 3)
-        assert "invalid character" in error["message"]
+        assert "invalid JSON" in error["message"]
         with pytest.raises(Exception, match="1000"):
             await socket.recv()
 
@@ -85,7 +85,7 @@ async def test_bytes_that_are_not_text_get_an_error(
     """Bytes that are not text get an error, as over HTTP, and leave nothing in the member's log."""
     async with opened(member, "watch") as socket:
         await socket.send([b"\xff", b"\xfe"], text=True)
-        assert "invalid character" in json.loads(await socket.recv())["error"]
+        assert "invalid JSON" in json.loads(await socket.recv())["error"]
     assert not caplog.records
 
 

@@ -102,21 +102,21 @@ def test_json_has_etcds_conventions() -> None:
 @pytest.mark.parametrize(
     ("kind", "text", "words"),
     [
-        (Range, b"{", "unexpected EOF"),
-        (Range, b'{"key":"a', "unexpected EOF"),
+        (Range, b"{", "invalid JSON"),
+        (Range, b'{"key":"a', "invalid JSON"),
         (Range, b"[]", f"{GO} array into Go value of type map[string]json.RawMessage"),
         (Range, b"5", f"{GO} number into Go value of type map[string]json.RawMessage"),
-        (Range, b"{k:1}", "invalid character 'k' looking for beginning of object key string"),
-        (Range, b"\xff", "invalid character '\ufffd' looking for beginning of value"),
-        (Range, b"[NaN]", "invalid character 'N' looking for beginning of value"),
+        (Range, b"{k:1}", "invalid JSON"),
+        (Range, b"\xff", "invalid JSON"),
+        (Range, b"[NaN]", "invalid JSON"),
         (Range, b'{"key":5}', f"{GO} number into Go value of type []uint8"),
         (Range, b'{"key":true}', f"{GO} bool into Go value of type []uint8"),
         (Range, b'{"key":["YQ=="]}', f"{GO} string into Go value of type uint8"),
         (Range, b'{"key":[256]}', f"{GO} number 256 into Go value of type uint8"),
-        (Range, b'{"limit":"5x"}', "invalid character 'x' after top-level value"),
-        (Range, b'{"limit":"005"}', "invalid character '0' after top-level value"),
-        (Range, b'{"limit":"abc"}', "invalid character 'a' looking for beginning of value"),
-        (Range, b'{"limit":""}', "unexpected end of JSON input"),
+        (Range, b'{"limit":"5x"}', "invalid JSON"),
+        (Range, b'{"limit":"005"}', "invalid JSON"),
+        (Range, b'{"limit":"abc"}', "invalid JSON"),
+        (Range, b'{"limit":""}', "invalid JSON"),
         (Range, b'{"limit":1e2}', f"{GO} number 1e2 into Go value of type int64"),
         (Range, b'{"limit":"1.0"}', f"{GO} number 1.0 into Go value of type int64"),
         (
@@ -222,3 +222,26 @@ def test_every_class_of_errors_has_a_code() -> None:
 def test_error_messages_are_escaped_for_headers() -> None:
     """Characters that a header can't hold are escaped."""
     assert percent_encoded("100% é\n") == b"100%25 %C3%A9%0A"
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [
+        (Txn, b'{"compares":[{"key":"YQ=="}],"success":[{"request_put":{"key":"YQ=="}}]}'),
+        (Txn, b'{"compare":[{"key":"YQ==","target":"MOD","revision":5}]}'),
+        (Txn, b'{"success":[{"put":{"key":"YQ=="}}]}'),
+        (Txn, b'{"failure":[{"request_delete_range":{"key":"YQ==","prefix":true}}]}'),
+        (Put, b'{"key":"YQ==","prevExist":false}'),
+        (Grant, b'{"ttl":60}'),
+    ],
+)
+def test_a_write_with_an_unknown_field_is_refused(kind, text: bytes) -> None:
+    """The field may be a misspelled condition."""
+    with pytest.raises(StatusError, match="unknown field"):
+        message_json.from_json(kind, text)
+
+
+def test_the_stray_fields_of_real_clients_are_accepted() -> None:
+    """Net::Etcd serializes its own attributes, and a null says nothing."""
+    text = b'{"key":"YQ==","retry_auth":0,"php-etcd-client":1,"retry":null}'
+    assert message_json.from_json(Put, text) == Put(key=b"a")

@@ -58,7 +58,7 @@ async def test_a_stream_shows_one_revision(grpc: Grpc) -> None:
     (found,) = await streamed(grpc, key=b"past", revision=first)
     assert found.kvs[0].value == b"1"
     for fields, text in (
-        ({"revision": 1 << 40}, "11: etcdserver: mvcc: required revision is a future revision"),
+        ({"revision": 1 << 52}, "11: etcdserver: mvcc: required revision is a future revision"),
         ({"sort_order": 2}, "12: RangeStream does not support custom sort orders"),
         ({"min_mod_revision": 2}, "12: RangeStream does not support revision filters"),
         ({"key": b""}, "3: etcdserver: key is not provided"),

@@ -67,6 +67,11 @@ async def _clear(auth_server: Guarded, how: str, clock: Any) -> None:
     if how != "user gone":
         await auth_server.request("DELETE", "/v1/users/ana")
     await auth_server.request("DELETE", "/v1/roles/ana")
+    # A call without a lease was given one, which keeps the user's name from being used again.
+    async with connected(auth_server.member.port) as grpc:
+        root = ("token", auth_server.root)
+        for lease in (await grpc.call(f"{API}Lease/LeaseLeases", root)).leases:
+            await auth_server.request("DELETE", f"/v1/leases/{lease.ID:016x}")
 
 
 async def _end_of(stream: Stream) -> str:

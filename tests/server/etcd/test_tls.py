@@ -41,7 +41,7 @@ async def test_alpn_selects_the_http_version(
         assert channel.selected_alpn_protocol() == agreed
         if agreed == "h2":
             answer = await grpc.call("/etcdserverpb.KV/Put", key=b"k", value=b"x" * 100_000)
-            assert answer.header.revision == 2
+            assert answer.header.revision == member.node.keyspace.origin + 1
         else:
             grpc.task.cancel()
             answer = await Raw(grpc.reader, grpc.writer).request("GET", "/health")

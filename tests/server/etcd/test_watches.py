@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coordinator.server.etcd.services.watches import FRAGMENT_BYTES, fragments
-from coordinator.state.keyspace import drain
+from coordinator.state.keyspace.ranges import drain
 from tests.server.etcd.client import Grpc, Refused, Stream, connected
 from tests.support.member import Running, few, running
 from tests.support.waiting import until

@@ -8,9 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from coordinator.api.http.credentials import COOKIE, CSRF_HEADER
 from coordinator.api.limits.untrusted import ANY_REQUEST_BYTES
-from coordinator.api.login import authentication
 from coordinator.server.etcd_v2 import forms
 from tests.server.etcd_v2.client import Keys, next_change
 from tests.support.certificates import Authority
@@ -162,30 +160,13 @@ async def test_an_anonymous_form_is_neither_parsed_if_large_nor_logged(tmp_path:
         assert await server.member.quiet_index() == index
 
 
-@pytest.mark.threat("cross-site-attacks-on-the-dashboard")
-async def test_a_v2_write_by_cookie_needs_the_csrf_header(tmp_path: Path) -> None:
-    async with guarded(tmp_path, enable_v2=True) as server, Keys(server.member.url) as keys:
-        page = {"cookie": f"{COOKIE}={server.root}", "origin": server.member.url}
-        assert (await keys.put("/k", headers=page)).status_code == 403
-        assert (await keys.put("/k", headers=page | {CSRF_HEADER: "1"})).status_code == 201
-
-
-async def test_a_v2_password_takes_precedence_over_the_cookie(tmp_path: Path) -> None:
-    async with guarded(tmp_path, enable_v2=True) as server, Keys(server.member.url) as keys:
-        page = {"cookie": f"{COOKIE}={server.root}"}
-        assert (await keys.put("/k", headers=page, auth=("root", PASSWORD))).status_code == 201
-        assert (await keys.get("/k", headers=page, auth=("root", "wrong"))).status_code == 401
-
-
 @pytest.mark.threat("unauthenticated-access")
-async def test_require_auth_covers_v2(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Until authentication is on, only the member's own machine is served."""
+async def test_require_auth_covers_v2(tmp_path: Path) -> None:
+    """Until authentication is on, nobody is served."""
     async with (
         running(tmp_path, enable_v2=True, require_auth=True) as member,
         Keys(member.url) as keys,
     ):
-        await keys.write("/k")
-        monkeypatch.setattr(authentication, "is_this_machine", lambda address: False)
         for auth in (None, ("root", PASSWORD)):
             assert (await keys.get("/k", auth=auth)).status_code == 401
             assert (await keys.put("/k", auth=auth)).status_code == 401

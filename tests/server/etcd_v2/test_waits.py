@@ -70,6 +70,16 @@ def read(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return revisions
 
 
+async def test_a_wait_finds_a_deletion_at_exactly_its_index(tmp_path: Path) -> None:
+    """The deleted key's last version is the first revision that the wait asks for."""
+    async with running(tmp_path, enable_v2=True) as member, Keys(member.url) as keys:
+        await keys.write("/app/color", value="blue")
+        index = (await keys.ask("DELETE", "/app/color"))["node"]["modifiedIndex"]
+        await keys.write("/app/size", value="large")
+        event = await keys.ask("GET", "/app", wait=True, recursive=True, waitIndex=index)
+        assert (event["action"], event["node"]["modifiedIndex"]) == ("delete", index)
+
+
 async def test_a_wait_returns_a_past_change_and_then_the_next(tmp_path: Path) -> None:
     async with running(tmp_path, enable_v2=True) as member, Keys(member.url) as keys:
         index = (await keys.write("/app/color", value="blue"))["modifiedIndex"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coordinator.domains import apis
+from tests.support.cluster import together
 from tests.support.member import running
 
 pytestmark = pytest.mark.medium
@@ -42,3 +43,14 @@ async def test_other_origins_get_nothing_and_are_logged_once(tmp_path, caplog, o
             assert not [name for name in answer.headers if name.startswith("access-control")]
     advice = "serve the page over HTTP" if origin == "null" else "add it to --allowed-origins"
     assert caplog.text.count(f"{origin!r} was rejected; {advice}") == 1
+
+
+async def test_only_the_page_of_a_member_may_send_its_certificate(tmp_path):
+    """The dashboard needs that after a failover."""
+    async with together(tmp_path, allowed_origins=(APP,)) as cluster:
+        first, second, _ = cluster.members.values()
+        for origin, expected in ((f"http://127.0.0.1:{first.port}", "true"), (APP, None)):
+            headers = [("origin", origin), *PREFLIGHT]
+            answer = await second.request("OPTIONS", "/v1/auth/logout", headers=headers)
+            assert answer.headers["access-control-allow-origin"] == origin
+            assert answer.headers.get("access-control-allow-credentials") == expected

@@ -261,7 +261,10 @@ async def test_no_response_allows_cross_origin_reads(member: Running) -> None:
 async def test_more_hosts_and_origins_can_be_allowed(tmp_path: Path) -> None:
     """Further host names and origins can be allowed."""
     async with running(
-        tmp_path, allowed_hosts=("db.example",), allowed_origins=("https://ui.example",)
+        tmp_path,
+        allowed_hosts=("db.example",),
+        allowed_origins=("https://ui.example",),
+        insecure_open=True,
     ) as named:
         headers = [("host", "db.example:2379"), ("origin", "https://ui.example")]
         assert (await named.request("PUT", "/v1/kv/a", b"1", headers)).status == 200
@@ -270,7 +273,9 @@ async def test_more_hosts_and_origins_can_be_allowed(tmp_path: Path) -> None:
 @pytest.mark.medium
 async def test_the_advertised_url_is_an_allowed_origin(tmp_path: Path) -> None:
     """A page at a member's advertised URL may use the member, even if a proxy terminates TLS."""
-    async with running(tmp_path, advertise_client_urls=("https://db.example:443",)) as behind:
+    async with running(
+        tmp_path, advertise_client_urls=("https://db.example:443",), insecure_open=True
+    ) as behind:
         headers = [("host", "db.example"), ("origin", "https://db.example")]
         assert (await behind.request("PUT", "/v1/kv/a", b"1", headers)).status == 200
         headers = [("host", "db.example"), ("origin", "https://db.example:444")]
@@ -280,7 +285,9 @@ async def test_the_advertised_url_is_an_allowed_origin(tmp_path: Path) -> None:
 @pytest.mark.medium
 async def test_a_wildcard_allows_only_subdomains(tmp_path: Path) -> None:
     """`*.` allows every name below a domain; not the domain itself, nor one that ends like it."""
-    async with running(tmp_path, allowed_hosts=("*.Db.example", "https://ui.example:443")) as named:
+    async with running(
+        tmp_path, allowed_hosts=("*.Db.example", "https://ui.example:443"), insecure_open=True
+    ) as named:
         for host, status in {
             "a.db.example:2379": 200,
             "A.b.DB.example.": 200,

@@ -38,8 +38,8 @@ def _connect(member: Running) -> socket.socket:
 
 async def test_a_request_of_a_reset_connection_is_not_served(tmp_path: Path) -> None:
     """A request on a connection that was reset before accept is not served: it has no address and
-    must not pass for the local machine, which alone may enable authentication."""
-    async with running(tmp_path, require_auth=True, password_cost=10) as member:
+    must not pass for the local machine, which has reserved capacity."""
+    async with running(tmp_path, password_cost=10) as member:
         for _ in range(3):
             one = _connect(member)
             one.sendall(_init())

@@ -23,7 +23,7 @@ from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.domains.services.api import API
 from coordinator.domains.services.model import instance_key
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.services import ServiceDiscover, ServiceList, ServiceRegister
 from tests.support.cluster import together
@@ -117,7 +117,7 @@ async def compared(
         (f"{ORDERS}?tags=blue&_=1", ServiceDiscover("default", "orders", ["blue"])),
         (f"{ORDERS}?statuses=*", ServiceDiscover("default", "orders", statuses=["*"])),
         (f"{ORDERS}?limit=1", ServiceDiscover("default", "orders", limit=1)),
-        (f"{ORDERS}?revision=2", ServiceDiscover("default", "orders", revision=2)),
+        (f"{ORDERS}?revision=1", ServiceDiscover("default", "orders", revision=1)),
         (f"{ORDERS}?serializable=true", ServiceDiscover("default", "orders")),
         (f"{ORDERS}?namespace=other", ServiceDiscover("other", "orders")),
         ("/v1/services/eu%2Forders/instances", ServiceDiscover("default", "eu/orders")),
@@ -143,7 +143,7 @@ async def test_the_answer_is_that_of_the_operation(
         ("", [("authorization", "a"), ("authorization", "b")], 401, False),
         ("?tag=blue", [], 400, False),
         ("?version=>x", [], 400, False),
-        ("?revision=99999", [], 400, False),
+        (f"?revision={1 << 52}", [], 400, False),
     ],
 )
 async def test_odd_requests_are_answered_alike(
@@ -314,8 +314,8 @@ async def test_every_request_is_authorized(secured: Guarded) -> None:
     for target in (ORDERS, secret):
         assert (await compared(member, target, root)).status == 200
     assert (await compared(member, ORDERS, reader)).status == 200
-    cookie = [("cookie", f"coordinator_session={token}")]
-    assert (await compared(member, ORDERS, cookie)).status == 200
+    page = [("x-coordinator-token", token)]
+    assert (await compared(member, ORDERS, page)).status == 200
     assert (await compared(member, secret, [*reader, ("if-none-match", "*")])).status == 403
     for headers in ([], [("authorization", "Bearer wrong")]):
         assert (await compared(member, ORDERS, headers, is_bypassed=False)).status == 401

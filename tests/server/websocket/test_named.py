@@ -209,7 +209,7 @@ async def test_the_lock_of_the_manual(
         await other.call("sessions.close", {"session": rival})
         state = (await socket.next(stream))["item"]
         assert state["state"] == "granted"
-        put = put.replace('"token": 42', f'"token": {state["token"]}')
+        put = put.replace('"token": 1896055200004211', f'"token": {state["token"]}')
         assert (await ask(put))["type"] == "result"
         await other.call("locks.force_release", {"name": "report", "reason": "stuck"})
     assert (await socket.next(stream))["item"]["state"] == "released"

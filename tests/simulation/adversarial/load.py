@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import random
-from functools import partial
-from typing import Any
 
 from coordinator.node.node import Node
-from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.errors import CoordinatorError
@@ -57,22 +54,8 @@ class Load:
     def write_batch(self, host: Host, node: Node) -> None:
         """Send several writes together, as the SDK does."""
         client = self._rng.choice(CLIENTS)
-        writes = [self._new_write(client) for _ in range(self._rng.randint(2, 4))]
-        if not node.open_batch():
-            for write in writes:
-                self._send(host, node, write)
-            return
-        callbacks = {write.sequence: self._expect(host, write) for write in writes}
-
-        def answer_all(answers: list[tuple[int, int, Any]]) -> None:
-            for sequence, revision, result in answers:
-                callbacks[sequence](Outcome(revision, result))
-
-        now_ms = node.replica.now_ms
-        make = partial(Proposal, since_ms=now_ms, until_ms=now_ms + VALID_MS, answer_all=answer_all)
-        node.replica.propose_all(
-            [make(each.body, callbacks[each.sequence], client, each.sequence) for each in writes]
-        )
+        for _ in range(self._rng.randint(2, 4)):
+            self._send(host, node, self._new_write(client))
 
     def retry(self, host: Host, node: Node) -> None:
         """Repeat a write with an ID that has no definite answer, as after a lost connection."""

@@ -40,6 +40,8 @@ OUTAGE_SHARE = 0.15
 """The share of the seeds in which the last faults outlast every timeout."""
 RECOVERY_SECONDS = 45.0
 """This allows for three failed attempts at a rebuild."""
+FORMING_SECONDS = 300.0
+"""Members keep crashing while the cluster forms, and each crash can go unnoticed for 30 seconds."""
 PROMPT_SECONDS = 0.04
 """A healthy cluster answers within this time, which is too short to wait for a tick."""
 LIMITS: list[tuple[Any, str, tuple[int, ...]]] = [
@@ -115,7 +117,7 @@ class AdversarialRun:
     async def _play(self) -> None:
         supervising = asyncio.ensure_future(self.faults.supervise())
         with suppress(_Stuck):
-            await self._until(self._unregistered)
+            await self._until(self._unregistered, FORMING_SECONDS)
             if self.rng.random() < LEARNER_SHARES.get(self.cluster.size, 0):
                 visit(self.cluster.hosts[0], self.members.add_learner)
                 await asyncio.sleep(JOIN_SECONDS)
@@ -133,8 +135,10 @@ class AdversarialRun:
             self._check_states()
         supervising.cancel()
 
-    async def _until(self, obstacles: Callable[[], Iterator[str]]) -> None:
-        deadline = self.loop.now + RECOVERY_SECONDS
+    async def _until(
+        self, obstacles: Callable[[], Iterator[str]], seconds: float = RECOVERY_SECONDS
+    ) -> None:
+        deadline = self.loop.now + seconds
         while any(obstacles()):
             if self.loop.now > deadline:
                 self.record.violate(f"no recovery: {'; '.join(obstacles())}")

@@ -70,13 +70,8 @@ def _held_by(asked: LockAcquire) -> list[tuple[str, int | None]]:
     return [(guard.name, guard.token) for guard in asked.holds]
 
 
-def check_circles(record: Record, is_mixed: bool) -> list[str]:
-    """Follow the locks through the history, and judge every wait and refusal by the state of then.
-
-    Args:
-        record: What happened.
-        is_mixed: Whether members of an older release took part, which let circles be.
-    """
+def check_circles(record: Record) -> list[str]:
+    """Judge every wait and refusal by the state that the locks had at its revision."""
     found: list[str] = []
     locks = _Locks()
     refusals: dict[int, list[LockAcquire]] = {}
@@ -91,10 +86,8 @@ def check_circles(record: Record, is_mixed: bool) -> list[str]:
         if over:
             found.append(f"revision {revision.number}: {over.pop()} waits no more, and is noted")
         for ticket in locks.new:
-            if revision.number <= record.last_unjudged:
-                nested.pop(ticket, None)  # Nobody has noted what it holds.
             waiter = nested.get(ticket)
-            if waiter and not is_mixed and locks.is_in_a_circle(waiter, nested):
+            if waiter and locks.is_in_a_circle(waiter, nested):
                 found.append(f"revision {revision.number}: {ticket} waits in a circle")
         locks.new = []
         for asked in refusals.get(revision.number, []):

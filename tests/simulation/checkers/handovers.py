@@ -23,8 +23,6 @@ def check_hand_overs(record: Record) -> list[str]:
     """By lock, the host of each waiter by its place."""
     first: dict[tuple[int, str], str] = {}
     """By revision and lock, the host of who was the next."""
-    split: set[str] = set()
-    """The holders of sets that were asked in an older format, which replaces some unasked."""
     for revision in record.revisions:
         before = dict(asked)
         for space, event in revision.events:
@@ -39,8 +37,6 @@ def check_hand_overs(record: Record) -> list[str]:
                     holder = decode_sole_holder(value)
                     if holder.asked_to_leave:
                         asked[name] = holder.ticket
-                        if holder.also and revision.number <= record.last_split_hand_over:
-                            split.add(holder.ticket)
                         if queue:  # Else it is asked for another lock, which it took with this.
                             first[revision.number, name] = queue[min(queue)]
             elif kind == "waiter":
@@ -49,7 +45,7 @@ def check_hand_overs(record: Record) -> list[str]:
                     queue[int(parts[4])] = decode_waiter(value).host
             elif kind == "ticket" and event.kv.version:
                 is_replaced = decode_ticket(value).reason.startswith(NOT_LEFT)
-                if is_replaced and before.get(name) != parts[4] and parts[4] not in split:
+                if is_replaced and before.get(name) != parts[4]:
                     found.append(f"revision {revision.number}: {parts[4]} lost {name} unasked")
     for ack in record.answered:
         if type(ack.body) is LockHandOver:

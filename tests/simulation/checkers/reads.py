@@ -62,7 +62,7 @@ def check_final_state(record: Record, keyspace: Keyspace) -> list[str]:
                 key for key in {**state, **store.live} if state.get(key) != store.live.get(key)
             ]
             found.append(f"space {space} differs from the history at {sorted(different)[:3]}")
-    last = record.revisions[-1].number if record.revisions else 1
+    last = record.revisions[-1].number if record.revisions else keyspace.origin or 1
     if keyspace.revision != last:
         found.append(f"the member stands at revision {keyspace.revision}, the history at {last}")
     return found

@@ -69,9 +69,8 @@ def check_schedules(record: Record) -> list[str]:
                     found.append(f"revision {revision.number} wrote for a lost run of {name}")
         for name, before in touched.items():
             schedule = schedules[name]
-            if revision.number > record.last_unaccounted:
-                faults = _account(schedule, before, revision.number)
-                found += [f"revision {revision.number}: {name} {fault}" for fault in faults]
+            faults = _account(schedule, before, revision.number)
+            found += [f"revision {revision.number}: {name} {fault}" for fault in faults]
             schedule.written.clear()
             is_offered = schedule.stored is not None and schedule.stored.is_offered
             is_running = bool(schedule.token) and not is_offered

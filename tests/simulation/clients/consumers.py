@@ -82,8 +82,11 @@ async def settle(
     if choice < 0.3:
         back = [GivenBack(number, "again", rng.choice((0, 300)))]
         at_once = [number] if delivery.tries else []  # Longer backoffs would outlast the run.
+        together = [number] if choice < 0.05 else []
         await client.change(
-            MessageSettle("default", name, session.id, token, back=back, at_once=at_once)
+            MessageSettle(
+                "default", name, session.id, token, back=back, at_once=at_once, together=together
+            )
         )
         return
     work.record.acknowledged.add(message)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator_sdk.errors import WouldDeadlock
 from coordinator_sdk.protocol.kv import Guard
-from coordinator_sdk.protocol.locks import LockAcquire, LockCancel, LockRelease
+from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from tests.simulation.client import Client, Refused, Session
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
 NAMES = ("left", "middle", "right")
 TTLS_MS = (1500, 4000)
-PATIENCE_SECONDS = 2.0
-"""How long somebody waits while members of an older release let circles be."""
 
 
 async def nest(work: Workload, client: Client) -> None:
@@ -68,10 +66,7 @@ async def _take(
             work.counts["circles"] += 1
             work.record.circles.append((refused.revision, acquire))
         return None
-    began = client.loop.now
     while state.state == QUEUED and not session.is_lost:
-        if work.is_mixed and client.loop.now - began > PATIENCE_SECONDS:
-            await _quietly(client, LockCancel("default", name, ticket))
         await work.pause()
         state = await client.read(lambda node: work.ticket_state(node, name, ticket))
     if state.state != GRANTED:

@@ -41,7 +41,9 @@ async def use_lossy_group(work: Workload, client: Client) -> None:
         session, pattern = Session(client, rng.choice((600, 1500))), rng.choice(PATTERNS)
         settings: dict[str, Any] = {"ack_within_ms": 1000, "tries": 3, "ordered_by": "customer"}
         try:
-            await client.change(ConsumerGroupSet(*GROUP, pattern, joins=True, **settings))
+            await client.change(
+                ConsumerGroupSet(*GROUP, pattern, joins=True, hold=False, **settings)
+            )
             for topic in TOPICS:
                 await client.change(TopicCreate("default", topic, Retention(0, 3, 0)))
             await session.open()

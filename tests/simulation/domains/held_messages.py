@@ -9,7 +9,7 @@ from coordinator.domains.topics.consumers import holding, open_group
 from coordinator.domains.topics.consumers.records import decode_items
 from coordinator.domains.topics.model import decode_message
 from coordinator.state.keyspace.records import SYSTEM
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageTake
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
@@ -39,8 +39,10 @@ async def use_held_messages(work: Workload, client: Client) -> None:
             for topic in TOPICS:
                 await client.change(TopicCreate("default", topic, Retention(8000, KEPT_MAX, 0)))
             group = ConsumerGroupSet(
-                "default", GROUP, "held.*", ack_within_ms=1000, tries=50, headers=WANTED, hold=True
+                "default", GROUP, "held.*", ack_within_ms=1000, tries=50, headers=WANTED
             )
+            if await client.read(lambda node: node.machine.format) < features.SAFE_GROUPS:
+                group.hold = True
             await client.change(group)
             await session.open()
         except Refused:
@@ -73,13 +75,14 @@ async def _take_part(work: Workload, client: Client, session: Session) -> None:
 
 
 def check_held_messages(record: Record) -> list[str]:
-    """No message goes that the group wants and has not handled."""
+    """No message goes that the group wants and has not handled, unless it has a copy."""
     violations: list[str] = []
     is_holding = False
     wanted: set[Message] = set()
     contents: dict[bytes, list[Message]] = {}
     places: Counter[Message] = Counter()
     handled: set[Message] = set()
+    copies: set[Message] = set()
     for revision in record.revisions:
         gone: list[Message] = []
         touched: list[Message] = []
@@ -94,6 +97,13 @@ def check_held_messages(record: Record) -> list[str]:
                     gone.append(message)
                 elif decode_message(event.kv.value).headers == WANTED:
                     wanted.add(message)
+            elif name == GROUP and kind == "kept":
+                message = str(parts[-2]), int(parts[-1])
+                if event.kv.version:
+                    copies.add(message)
+                else:
+                    copies.discard(message)
+                    gone.append(message)
             elif name == GROUP and kind == "group":
                 is_holding = event.kv.version > 0
             elif name == GROUP and kind in ("batch", "again", "later", "parked"):
@@ -107,7 +117,7 @@ def check_held_messages(record: Record) -> list[str]:
             violations += [
                 f"revision {revision.number}: {message} went, which {GROUP!r} has to handle"
                 for message in gone
-                if message in wanted and message not in handled
+                if message in wanted and message not in handled and message not in copies
             ]
     return violations
 
@@ -125,7 +135,7 @@ def hold_nothing(holds: Any) -> Any:
 
 def hold_what_is_new(hold: Any) -> Any:
     """Retention leaves only what nobody has taken yet."""
-    return lambda group, item: None
+    return lambda *arguments: None
 
 
 DOMAIN = SimulatedDomain(

@@ -98,7 +98,6 @@ class SharedNode:
             cast(Any, None),
             cast(Any, self._environment),
             cluster=cast(Any, self),
-            commit=cast(Any, None),
             after_apply=lambda: None,
             on_failure=self.on_failure,
             on_tick=self._tick,

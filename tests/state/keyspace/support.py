@@ -3,17 +3,13 @@
 from collections.abc import Iterator
 from itertools import chain
 
-from coordinator.state.keyspace import (
-    SPACES,
-    Commit,
-    Keyspace,
-    Loader,
-    PendingRange,
-    Row,
-    Transaction,
-    drain,
-    row_of,
-)
+from coordinator.state.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.load import Loader
+from coordinator.state.keyspace.ranges import PendingRange, drain
+from coordinator.state.keyspace.records import SPACES, Commit, Row, row_of
+from coordinator.state.keyspace.transaction import Transaction
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.keyspace.watcher import Lag, Watcher
 from coordinator_sdk.protocol.kv import KeyValue, Put, Range, RangeResult
 
 
@@ -135,3 +131,9 @@ def contents(keyspace: Keyspace) -> dict[str, object]:
 def past_versions(keyspace: Keyspace) -> int:
     """Count the versions of the past that are remembered, tombstones included."""
     return len(keyspace.superseded) + len(keyspace.late)
+
+
+def lags(hub: WatchHub) -> list[tuple[Watcher, Lag]]:
+    """Return every watcher that is not synced, with its lag."""
+    found = [(watcher, hub.lag_of(watcher.sink, watcher.stream)) for watcher in hub._all()]
+    return [(watcher, lag) for watcher, lag in found if lag is not None]

@@ -2,8 +2,9 @@
 
 import pytest
 
-from coordinator.state.keyspace import USER, RevisionLog
+from coordinator.state.keyspace.history import RevisionLog
 from coordinator.state.keyspace.pinned import PinnedSpace
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.protocol.kv import Watch, WatchCancelled
 from tests.state.keyspace.watching import World
 

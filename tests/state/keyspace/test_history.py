@@ -2,8 +2,8 @@
 
 import pytest
 
-from coordinator.state.keyspace import USER, RevisionLog, TimeIndex
-from coordinator.state.keyspace.history import FREED_AT_ONCE_MAX
+from coordinator.state.keyspace.history import FREED_AT_ONCE_MAX, RevisionLog, TimeIndex
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.protocol.kv import Event, KeyValue
 from tests.state.keyspace.support import Stored
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from coordinator.state.keyspace import PLAIN, SESSION, SYSTEM, TTL_MS_MAX, USER, LeaseTable
+from coordinator.state.keyspace.leases import PLAIN, SESSION, TTL_MS_MAX, LeaseTable
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator_sdk.errors import AlreadyExists, Internal, InvalidRequest, LeaseNotFound
 from coordinator_sdk.protocol.kv import Delete, Put
 from tests.state.keyspace.support import Stored

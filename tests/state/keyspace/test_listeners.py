@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.state.keyspace import SYSTEM, USER
 from coordinator.state.keyspace.ranges import CHUNK_KEYS, drain
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.keyspace.watch import DELIVERIES_TO_FEW_MAX
 from tests.state.keyspace.watching import World
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.state.keyspace import SYSTEM, USER
 from coordinator.state.keyspace.matching import Matcher, Span
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator_sdk.protocol.kv import prefix_end
 
 texts = st.binary(max_size=3).map(lambda raw: bytes(b"\x00ab\xff"[byte % 4] for byte in raw))

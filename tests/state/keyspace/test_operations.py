@@ -2,7 +2,10 @@
 
 import pytest
 
-from coordinator.state.keyspace import SYSTEM, USER, PendingRange, drain, execute, only_reads
+from coordinator.state.keyspace import execute
+from coordinator.state.keyspace.execute import only_reads
+from coordinator.state.keyspace.ranges import PendingRange, drain
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator_sdk.errors import (
     Compacted,
     FutureRevision,
@@ -520,9 +523,9 @@ def test_keys_may_change_during_a_scan(stored) -> None:
         seen.append(record.key)
         txn.delete(SYSTEM, record.key)
     assert seen == [b"%04d" % number for number in range(1200)]
-    assert list(scan(txn, SYSTEM, b"0000", b"")) == []
+    assert list(scan(txn, SYSTEM, b"0000", b"0001")) == []
     txn.put(SYSTEM, b"0000", b"")
-    assert [record.key for record in scan(txn, SYSTEM, b"0000", b"")] == [b"0000"]
+    assert [record.key for record in scan(txn, SYSTEM, b"0000", b"0001")] == [b"0000"]
     assert drain(txn.delete_range_steps(SYSTEM, b"\0", b"\0")) == 1
     assert txn.execute(Range(b"\0", b"\0", space=SYSTEM)).count == 0
     txn.rollback()

@@ -8,9 +8,11 @@ from typing import Any
 
 import pytest
 
-from coordinator.state.keyspace import USER, Keyspace, Steps, pinned, selection
+from coordinator.state.keyspace import pinned, selection
+from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.pinned import PinnedSpace
-from coordinator.state.keyspace.ranges import pinned_steps
+from coordinator.state.keyspace.ranges import Steps, pinned_steps
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult, SortOrder, SortTarget
 
 LEASES = 7, 8

@@ -9,8 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from coordinator.state.keyspace import SYSTEM, USER, Transaction, drain, removal
+from coordinator.state.keyspace import removal
 from coordinator.state.keyspace.pinned import PinnedSpace
+from coordinator.state.keyspace.ranges import drain
+from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.keyspace.transaction import Transaction
 from tests.state.keyspace.support import Stored, contents
 
 if TYPE_CHECKING:

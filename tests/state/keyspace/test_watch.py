@@ -4,17 +4,13 @@ from typing import Any
 
 import pytest
 
-from coordinator.state.keyspace import (
-    SYSTEM,
-    USER,
-    RevisionLog,
-    WatcherState,
-    WatchHub,
-    catchup,
-    drain,
-)
+from coordinator.state.keyspace import catchup
 from coordinator.state.keyspace import watch as watch_module
-from coordinator.state.keyspace.records import DERIVED
+from coordinator.state.keyspace.history import RevisionLog
+from coordinator.state.keyspace.ranges import drain
+from coordinator.state.keyspace.records import DERIVED, SYSTEM, USER
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.keyspace.watcher import WatcherState
 from coordinator_sdk.errors import Internal, InvalidRequest
 from coordinator_sdk.protocol.kv import (
     Event,
@@ -27,7 +23,7 @@ from coordinator_sdk.protocol.kv import (
     WatchProgress,
     prefix_end,
 )
-from tests.state.keyspace.support import Stored
+from tests.state.keyspace.support import Stored, lags
 from tests.state.keyspace.watching import Connection, World
 
 EVERYTHING = (b"", b"\0")
@@ -333,7 +329,7 @@ def test_a_full_sink_stalls_its_watchers_only(world) -> None:
     assert world.sink.take() == [([1], 2, [b"2"])]
     assert len(other.take()) == 6
     assert not world.hub.is_lagging
-    assert {lag.stream: (lag.state, lag.behind) for lag in world.hub.lags()} == {
+    assert {watcher.stream: (lag.state, lag.behind) for watcher, lag in lags(world.hub)} == {
         1: (WatcherState.STALLED, 2),
         2: (WatcherState.STALLED, 3),
     }

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.state.keyspace import USER, Keyspace
+from coordinator.state.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.records import USER
 from coordinator.state.keyspace.scan_limit import check_scan_limit
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import Compare, CompareResult, CompareTarget, Put, Range, Txn

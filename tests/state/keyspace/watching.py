@@ -1,11 +1,8 @@
 """A keyspace with a watch hub and a connection that records its deliveries."""
 
-from coordinator.state.keyspace import (
-    USER,
-    EncodedBatch,
-    WatcherState,
-    WatchHub,
-)
+from coordinator.state.keyspace.records import USER
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.keyspace.watcher import EncodedBatch, WatcherState
 from coordinator_sdk.protocol.kv import (
     WatchEvents,
 )
@@ -80,7 +77,7 @@ class World:
             if fetch.first <= place[0] <= fetch.last
         ]
         past = self.stored.keyspace.events_of_rows(rows, fetch.prev_kv)
-        past.fill(self.stored.values(past.missing))
+        past.fill(self.stored.values(past.missing), self.stored.keyspace.compact_revision)
         self.hub.feed(fetch, past.revisions)
 
     def catch_up(self) -> None:

@@ -71,7 +71,7 @@ USERS: list[Any] = [
 
 
 class Log:
-    """Draws a log in which batches of plain commands meet everything that ends them."""
+    """Draws a log in which batches of puts and publishes meet everything that ends them."""
 
     def __init__(self, seed: int, *, has_users: bool) -> None:
         self.draw = random.Random(seed)
@@ -465,7 +465,7 @@ def test_a_command_that_raises_fails_alone(kind: str):
 @pytest.mark.medium
 @pytest.mark.parametrize("damaged", range(1, 9))
 def test_a_publish_that_pushes_out_several_meets_the_same_damage(damaged: int):
-    """Members batch the log differently, so both ways must decode the same messages."""
+    """Members batch the log differently, so a batch must decode the same messages as an entry."""
     log, machine = MixedLog(2, FORMAT), new_machine(format=FORMAT)
     log.add(TopicCreate("default", "sized", Retention(0, 0, 8500)))
     for _ in range(8):

@@ -85,7 +85,7 @@ def test_commands_of_one_turn_are_separate_entries():
         SessionClose(99),
         LockAcquire("default", "l", 99, "me"),
         LockRelease("default", "l", 6, "me", 1),
-        Compact(1 << 40),
+        Compact(1 << 60),
         Do(puts=["a", "b"], deletes=["c"], timers=["t", "u"], cancels=["v"], fails=True),
         Do(puts=["a", "x"], lease=99),
     ],

@@ -411,7 +411,7 @@ def test_one_large_message_is_not_copied_into_every_group(cluster: Cluster):
     """A group without room for its only letter counts it as dropped, and reports a gap."""
     cluster.do(TopicPublish(NS, "t", b"x" * (QUOTA // 5)))
     for name in "abcdef":
-        cluster.do(ConsumerGroupSet(NS, name, "t", "earliest"))
+        cluster.do(ConsumerGroupSet(NS, name, "t", "earliest", hold=False))
         cluster.reject(name)
     groups = [cluster.group(name) for name in "abcdef"]
     assert [(each.dead, each.dropped, len(each.gaps)) for each in groups] == [
@@ -435,7 +435,7 @@ def test_a_holding_group_waits_until_the_cluster_has_room_for_a_letter(cluster: 
 
 def test_without_room_in_the_cluster_letters_only_replace_others(cluster: Cluster):
     """A replayed letter that fails again takes no more space, so it is kept."""
-    cluster.do(ConsumerGroupSet(NS, "g", "t"))
+    cluster.do(ConsumerGroupSet(NS, "g", "t", hold=False))
     for _ in range(2):
         cluster.do(TopicPublish(NS, "t", b"x" * 10_000))
     cluster.reject("g")
@@ -470,10 +470,8 @@ def test_a_publisher_takes_no_holds_from_others(cluster: Cluster):
     with pytest.raises(Exhausted):
         cluster.do(ConsumerGroupSet(NS, "more", "more", hold=True), "cleo")
     cluster.do(ConsumerGroupSet(NS, "more", "more", hold=True), "dan")
-    for number in range(holding.HOLDERS_MAX):
-        cluster.do(ConsumerGroupSet(NS, f"g{number}", "t", hold=True))
-    with pytest.raises(Exhausted):
-        cluster.do(ConsumerGroupSet(NS, "more", "other", joins=True))
+    cluster.do(ConsumerGroupSet(NS, "q0", "other", joins=True))
+    cluster.do(ConsumerGroupSet(NS, "last", "last", hold=True), "cleo")
 
 
 def test_an_unchanged_schedule_is_accepted_at_the_quota() -> None:

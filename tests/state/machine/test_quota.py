@@ -5,13 +5,14 @@ from typing import Any
 
 import pytest
 
-from coordinator.node.housekeeping import HistoryRetention, Housekeeping
+from coordinator.node.housekeeping import Housekeeping
 from coordinator.state.machine.commands import LARGE
 from coordinator.state.machine.machine import SWEEP_PER_ENTRY
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range, Txn
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
+from tests.support.retention import retention
 from tests.support.stepped import SteppedMember, state_of
 
 QUOTA = 400_000
@@ -97,7 +98,7 @@ def test_housekeeping_compacts_history_that_no_write_displaces(member: SteppedMe
     machine = member.machine
     put_until(member, lambda: machine.keyspace.bytes_used >= QUOTA, b"key")
     assert not machine.is_full
-    assert Housekeeping(machine, HistoryRetention(0, 0, 0), QUOTA).target() > 0
+    assert Housekeeping(machine, retention(0, 0, 0, quota=QUOTA)).target() > 0
 
 
 def test_history_refuses_writes_before_format_6():

@@ -21,6 +21,7 @@ ROOM = growth.reserve_bytes(QUOTA) // growth.BESIDE_MESSAGES_RESERVE_SHARE
 
 def filled_by_messages():
     cluster = Cluster()
+    cluster.do(TopicCreate(NS, "events", Retention()))
     while cluster.size < QUOTA:
         cluster.do(TopicPublish(NS, "events", PAYLOAD))
     return cluster

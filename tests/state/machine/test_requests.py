@@ -84,11 +84,11 @@ def test_retry_gets_the_first_outcome(member: SteppedMember, body: object, how: 
 
 def test_a_sequence_reused_for_another_command_is_rejected(member: SteppedMember):
     """A sequence number that was used for one command is rejected for any other."""
-    member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1)
+    first = member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1).revision
     for body in (Put(b"a", b"2"), Put(b"b", b"1"), Delete(b"a")):
         assert isinstance(member.refusal(body, client=CLIENT, sequence=1), RequestReused)
     assert member.value(b"a") == b"1"
-    assert member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1).revision == 2
+    assert member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1).revision == first
 
 
 def test_a_sequence_below_the_floor_is_rejected(member: SteppedMember):
@@ -117,7 +117,8 @@ def test_window_is_bounded(member: SteppedMember):
     assert isinstance(error, NotApplied)
     assert member.value(b"over") is None
     # Those in the table are still answered.
-    assert member.execute(Put(b"7", b"1"), client=CLIENT, sequence=7, floor=1).revision == 8
+    again = member.execute(Put(b"7", b"1"), client=CLIENT, sequence=7, floor=1)
+    assert again.revision == member.machine.keyspace.origin + 7
     member.execute(Put(b"over", b"1"), client=CLIENT, sequence=over, floor=2)
     assert len(member.machine.requests._clients[CLIENT].records) == RECORDS_PER_CLIENT
 

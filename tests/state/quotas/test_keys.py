@@ -12,9 +12,10 @@ from coordinator.state.keyspace.ranges import drain
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM, USER
 from coordinator.state.machine import formats
 from coordinator.state.machine.commands import LARGE
+from coordinator.state.machine.quota_commands import QUOTAS_MAX
 from coordinator.state.machine.restore import reset_for_restore
 from coordinator.state.permissions.rules import OPEN
-from coordinator.state.quotas import commands, records
+from coordinator.state.quotas import records
 from coordinator.state.quotas.ledger import RECORDS_PER_STEP
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT, Envelope
@@ -120,7 +121,7 @@ def test_documents_count_in_their_namespace(member: SteppedMember, namespace: st
 def test_the_number_of_quotas_is_limited(member: SteppedMember):
     """At the limit, existing quotas can still be changed."""
     txn = member.machine.keyspace.begin()
-    for number in range(commands.QUOTAS_MAX):
+    for number in range(QUOTAS_MAX):
         txn.put(SYSTEM, records.key("namespace", str(number)), records.encode(()))
     txn.commit()
     assert isinstance(member.refusal(QuotaPut("one more")), Exhausted)

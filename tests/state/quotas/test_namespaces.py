@@ -62,11 +62,12 @@ NS, SESSION = "shop", 5
 
 
 class Team(SteppedMember):
-    """A member with a session, and a topic with three messages."""
+    """A member with a session, and a topic with three messages that does not yield to quotas."""
 
     def __init__(self) -> None:
         super().__init__()
         self.open_session(SESSION, 3_600_000)
+        self.execute(TopicCreate(NS, "orders", Retention()))
         for _ in range(3):
             self.execute(TopicPublish(NS, "orders", b"x" * 1000))
 
@@ -81,7 +82,7 @@ class Team(SteppedMember):
         return self.account.bytes
 
     def join(self, name: str, **settings: Any) -> None:
-        self.execute(ConsumerGroupSet(NS, name, "orders", EARLIEST, **settings))
+        self.execute(ConsumerGroupSet(NS, name, "orders", EARLIEST, **{"hold": False} | settings))
 
     def take(self, name: str, limit: int = 10, session: int = SESSION) -> Any:
         return self.execute(MessageTake(NS, name, session, limit))
@@ -383,6 +384,7 @@ def test_a_deleted_topic_is_forgotten_early_if_space_is_short(format: int, scarc
         member.execute(Put(b"large", bytes(60_000)))
         member.machine.quota_bytes = 100_000
     member.execute(TopicDelete(NS, "order.1"))
+    member.upgrade()  # No timer fires in an old format.
     member.advance(1000)
     is_forgotten = read_topic(NowView(member.machine.keyspace), NS, "order.1") is None
     assert is_forgotten == (bool(scarce) and format >= features.EARLY_FORGETTING)

@@ -17,6 +17,7 @@ from functools import partial
 from unittest.mock import patch
 
 from coordinator_sdk._connection import standby
+from tests.bench.key_exchange import grpc_hello, python_hello
 from tests.bench.measure import Figures
 from tests.bench.meter import METER
 from tests.bench.peers.clients.running import run
@@ -147,4 +148,4 @@ async def failover(system: str, port: int, seconds: float) -> Figures:
 MEASURED = {f"failover/{system}": partial(failover, system) for system in ("ours", "etcd")}
 
 if __name__ == "__main__":
-    run(MEASURED, sys.argv[1:])
+    run(MEASURED, sys.argv[1:], grpc_hello() if sys.argv[1].endswith("etcd") else python_hello())

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 import uuid
 from collections.abc import Awaitable, Callable
 from functools import partial
+from statistics import fmean
 from typing import Any
 
 from tests.bench.load import VALUE
@@ -15,6 +17,8 @@ from tests.bench.meter import METER
 
 Connect = Callable[[int], Any]
 
+ENDPOINTS = "BENCH_ENDPOINTS"
+"""The variable that lists all members for default clients. Otherwise, they use only one."""
 WARM_UPS = 5
 SAMPLES_MIN = 9
 SAMPLES_MAX = 100
@@ -22,6 +26,11 @@ OPERATIONS_MAX = WARM_UPS + SAMPLES_MAX
 INSTANCES = 10
 SETTLE_SECONDS = 0.3
 """etcd serves a new watch only every 100 ms until it has caught up; that is not measured."""
+
+
+def all_members() -> list[str]:
+    """Return the host and port of each member, if the clients are given all of them."""
+    return os.environ[ENDPOINTS].split(",") if ENDPOINTS in os.environ else []
 
 
 async def _sample(timed: Callable[[int], Awaitable[float]], seconds: float) -> Figures:
@@ -36,7 +45,7 @@ async def _sample(timed: Callable[[int], Awaitable[float]], seconds: float) -> F
         if len(taken) >= SAMPLES_MIN and time.perf_counter() > end:
             break
     METER.stop(len(taken))
-    return {"samples": len(taken), **latencies(taken)}
+    return {"samples": len(taken), "mean_ms": 1000 * fmean(taken), **latencies(taken)}
 
 
 class Arrivals:

@@ -3,28 +3,52 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
 from typing import Any
+from unittest.mock import patch
 
-from coordinator_sdk import Client
+from coordinator_sdk import TLS, Client
+from coordinator_sdk._connection import standby
+from tests.bench.key_exchange import python_hello
 from tests.bench.peers.clients.running import run
-from tests.bench.peers.clients.zoned import workloads
+from tests.bench.peers.clients.zoned import all_members, workloads
+
+PAUSE_SECONDS = 0.02
 
 
 class ZonedClient(AsyncExitStack):
-    """A client that stays with one member."""
+    """A default client that is given all members, or one that stays with one member."""
 
     def __init__(self, port: int) -> None:
         super().__init__()
-        self._client = Client(f"https://127.0.0.1:{port}", spread="none")
+        if members := all_members():
+            # The certificates do not name the addresses of the zones.
+            tls = TLS(ca=os.environ["COORDINATOR_CACERT"], server_name="localhost")
+            self._client = Client(*members, tls=tls)
+        else:
+            self._client = Client(f"https://127.0.0.1:{port}", spread="none")
         self.lock = self._client.locks.lock
         self.discover = self._client.services.discover
 
     async def __aenter__(self) -> ZonedClient:
-        await self.enter_async_context(self._client)
+        if not all_members():
+            await self.enter_async_context(self._client)
+            return self
+        # A client normally runs for many seconds before it chooses its member and its standby.
+        soon = PAUSE_SECONDS, PAUSE_SECONDS
+        with patch.multiple(standby, FIRST_SECONDS=soon, NEXT_SECONDS=soon):
+            await self.enter_async_context(self._client)
+            while not self._has_settled():  # noqa: ASYNC110
+                await asyncio.sleep(PAUSE_SECONDS)
         return self
+
+    def _has_settled(self) -> bool:
+        """Whether the client has a standby to which it is not moving, wherever it is."""
+        spare = self._client._link.standby
+        return self._client.connected and spare.endpoint is not None and not spare.holds_calls
 
     async def register(self, service: str, number: int) -> None:
         await self._client.services.register(service, address="127.0.0.1", port=1024 + number)
@@ -50,4 +74,4 @@ class ZonedClient(AsyncExitStack):
 
 
 if __name__ == "__main__":
-    run(workloads(ZonedClient), sys.argv[1:])
+    run(workloads(ZonedClient), sys.argv[1:], python_hello())

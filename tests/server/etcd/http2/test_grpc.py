@@ -28,7 +28,6 @@ def test_a_large_answer_is_not_copied_for_each_frame() -> None:
         credit_useful_frames=lambda count: None,
         block=lambda stream: None,
     )
-    connection.add_queued = partial(Http2Connection.add_queued, connection)
     connection.write_queued = partial(Http2Connection.write_queued, connection)
     stream = GrpcStream(connection, 1, NO_METHOD)
     payload = bytes(range(256)) * 4096

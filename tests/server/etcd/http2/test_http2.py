@@ -14,8 +14,8 @@ from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.frames import H2Error
 from coordinator.server.etcd.http2.connection import CONTINUATIONS_MAX, FRAME_BUDGET, RESET_BUDGET
-from coordinator.server.http.protocol import HTTP2_PREFACE
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.state.keyspace.support import lags
 from tests.support.member import Running, few, running
 from tests.support.waiting import until
 
@@ -59,7 +59,7 @@ async def test_one_port_serves_http2_and_http1(member: Running) -> None:
     """A connection's first bytes distinguish HTTP/2 from HTTP/1.1, however they are split."""
     assert (await member.request("GET", "/health")).status == 200
     async with connected(member.port, greets=False) as grpc:
-        for byte in HTTP2_PREFACE:
+        for byte in frames.PREFACE:
             grpc.writer.write(bytes((byte,)))
             await grpc.writer.drain()
         grpc.writer.write(frames.settings_frame({}))
@@ -83,17 +83,17 @@ async def test_connections_are_counted_until_they_end(member: Running) -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        HTTP2_PREFACE[:18] + b"XX\r\n\r\n",
-        HTTP2_PREFACE + b"GET / HTTP/1.1\r\n\r\n",
-        HTTP2_PREFACE + frames.frame(frames.PING, 0, 0, b"12345678"),
-        HTTP2_PREFACE + frames.frame(frames.HEADERS, ENDS, 1, b"\x82"),
+        frames.PREFACE[:18] + b"XX\r\n\r\n",
+        frames.PREFACE + b"GET / HTTP/1.1\r\n\r\n",
+        frames.PREFACE + frames.frame(frames.PING, 0, 0, b"12345678"),
+        frames.PREFACE + frames.frame(frames.HEADERS, ENDS, 1, b"\x82"),
     ],
 )
 async def test_an_invalid_preface_closes_the_connection(member: Running, data: bytes) -> None:
     """A connection that does not begin as HTTP/2 requires is closed."""
     async with connected(member.port, greets=False) as grpc:
         grpc.writer.write(data)
-        if data.startswith(HTTP2_PREFACE):
+        if data.startswith(frames.PREFACE):
             assert await ended(grpc) in (H2Error.PROTOCOL_ERROR, H2Error.FRAME_SIZE_ERROR)
         else:
             await grpc.closed.wait()
@@ -103,7 +103,7 @@ async def test_an_invalid_preface_closes_the_connection(member: Running, data: b
 async def test_silence_after_the_preface_closes_the_connection(hasty: Running) -> None:
     """A client that sends nothing after the preface is disconnected."""
     async with connected(hasty.port, greets=False) as grpc:
-        grpc.writer.write(HTTP2_PREFACE)
+        grpc.writer.write(frames.PREFACE)
         assert await ended(grpc) is None
 
 
@@ -483,9 +483,8 @@ async def test_a_slow_watcher_catches_up(member: Running) -> None:
         assert (await stream.receive()).created
         for number in range(60):
             await quick.call(PUT, key=b"slow/%02d" % number, value=b"x" * 20_000)
-        lags = member.node.hub.lags()
-        assert len(lags) == 1
-        assert lags[0].behind > 20
+        [(_, lag)] = lags(member.node.hub)
+        assert lag.behind > 20
         slow.writer.write(frames.window_update(0, 1 << 24))
         slow.writer.write(frames.window_update(stream.id, 1 << 24))
         answer: list[bytes] = []
@@ -559,7 +558,7 @@ async def test_stalled_watches_of_one_connection_share_a_small_reserve(member, g
             assert (await watch.receive()).created
         await grpc.call(PUT, key=b"reserve", value=b"x" * 100_000)
         await works(grpc)
-        assert len(member.node.hub.lags()) >= 45
+        assert len(lags(member.node.hub)) >= 45
 
 
 @pytest.mark.medium

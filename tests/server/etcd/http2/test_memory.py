@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.frames import H2Error
-from coordinator.server.http.protocol import HTTP2_PREFACE
 from tests.server.etcd.memory import Memory, in_a_loop
 from tests.support.member import few
 
@@ -164,7 +163,7 @@ def test_random_bytes_do_not_break_the_server(data: bytes, after_preface: bool) 
 
     def work() -> None:
         memory = Memory(greets=False)
-        memory.connection.data_received(HTTP2_PREFACE + data if after_preface else data)
+        memory.connection.data_received(frames.PREFACE + data if after_preface else data)
         memory.close()
 
     in_a_loop(work)

@@ -1,4 +1,4 @@
-"""Plain changes that are batched in one frame behave as if each were sent alone."""
+"""Changes that arrive in one frame behave as if each were sent alone."""
 
 from __future__ import annotations
 

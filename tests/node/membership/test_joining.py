@@ -1,25 +1,26 @@
-"""When a member with ``--initial-cluster-state auto`` may create or join a cluster."""
+"""When a member with an empty data directory may join a cluster."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
 
-import msgspec
 import pytest
+from msgspec import structs
 
-from coordinator.config import ConfigError, resolve
-from coordinator.node.membership.automatic import join_if_safe
 from coordinator.node.membership.bootstrap import Origin, describe
+from coordinator.node.membership.first_start import join_if_safe
+from coordinator.replica.effects import Proposal, envelope_of
 from coordinator.storage.errors import StateDamaged
+from coordinator.wire.command import MemberPublish
 from coordinator.wire.peer_description import (
     FORMAT,
     DescribedMember,
     PeerDescription,
     decode_description,
-    encode_description,
 )
 from coordinator.wire.raft import Entry
+from coordinator_sdk.protocol.kv import Put
 from tests.node.membership.booting import URLS, booted, closed, config
 from tests.node.running import lose_state
 from tests.replica.cores import core_of, log_of
@@ -33,6 +34,8 @@ USED_VOTER = DescribedMember(3, "c", [URLS["c"]], False, True)
 VOTER_OF_OLD_RELEASE = DescribedMember(3, "c", [URLS["c"]], False)
 NEW_LEARNER = DescribedMember(4, "c", [URLS["c"]], True, False)
 EMPTY = PeerDescription(FORMAT, 0, 0, [])
+UNUSED = [DescribedMember(n, "", [url], False, False) for n, url in enumerate(URLS.values(), 1)]
+JUST_CREATED = PeerDescription(FORMAT, 5, 1, UNUSED)
 
 
 def listing(*own: DescribedMember, cluster: int = 5) -> PeerDescription:
@@ -46,8 +49,10 @@ def listing(*own: DescribedMember, cluster: int = 5) -> PeerDescription:
         ({"a": listing(NEW_LEARNER)}, 4),
         ({"a": listing(NEW_LEARNER), "b": listing(USED_VOTER)}, 4),
         ({"a": listing(NEW_VOTER), "b": listing(NEW_VOTER)}, 3),
-        ({"a": listing(NEW_VOTER), "b": EMPTY}, 3),
-        ({"a": listing(NEW_VOTER)}, f"no answer from {URLS['b']}"),
+        ({"a": listing(NEW_VOTER), "b": EMPTY}, f"start {URLS['b']}"),
+        ({"a": listing(NEW_VOTER)}, f"start {URLS['b']}"),
+        ({"a": JUST_CREATED, "b": EMPTY}, 3),
+        ({"a": JUST_CREATED}, f"start {URLS['b']}"),
         ({"a": listing(NEW_VOTER), "b": listing(USED_VOTER)}, "has run at this address"),
         ({"a": listing(VOTER_OF_OLD_RELEASE), "b": EMPTY}, "may have run at this address"),
         ({"a": listing(NEW_VOTER), "b": listing(NEW_LEARNER)}, "disagree"),
@@ -59,7 +64,11 @@ def test_only_an_id_that_never_ran_is_taken(
     answers: dict[str, PeerDescription], expected: int | str
 ) -> None:
     """A member joins under an id that has never run, and otherwise says why it waits."""
-    outcome = join_if_safe([URLS["c"]], {URLS[name]: answer for name, answer in answers.items()})
+    by_url = {
+        URLS[name]: structs.replace(answer, member=answer.member and "abc".index(name) + 1)
+        for name, answer in answers.items()
+    }
+    outcome = join_if_safe([URLS["c"]], by_url)
     if isinstance(expected, str):
         assert isinstance(outcome, str)
         assert expected in outcome
@@ -101,33 +110,21 @@ def test_a_majority_can_confirm_a_new_voter(views: dict[int, str], joins: bool) 
     assert isinstance(join_if_safe([URLS["c"]], answers), Origin) == joins
 
 
-def test_earlier_releases_exchange_descriptions_with_this_one() -> None:
-    """A description is readable with and without the field that says whether a member has run."""
-
-    class FormerMember(msgspec.Struct, array_like=True):
-        member: int
-        name: str
-        peer_urls: list[str]
-        is_learner: bool = False
-
-    encoded = encode_description(listing(USED_VOTER))
-    former = msgspec.msgpack.decode(encoded, type=tuple[int, int, int, list[FormerMember]])
-    assert decode_description(msgspec.msgpack.encode(former)).members[-1] == VOTER_OF_OLD_RELEASE
-
-
 @pytest.mark.medium
-async def test_a_member_with_unapplied_entries_vouches_for_nobody(tmp_path: Path) -> None:
-    """Without a leader, a member whose log is ahead of its state cannot tell who has never run."""
+async def test_a_start_counts_before_it_is_applied(tmp_path: Path) -> None:
+    """Without a leader nothing is applied, and other entries must not keep a new voter waiting."""
     member = await closed(await booted(config(tmp_path)))
-    core = core_of(member.replica)
+    core, machine = core_of(member.replica), member.machine
 
-    def reported() -> set[bool | None]:
-        answer = decode_description(describe(member.identity, member.machine, core))
-        return {each.has_started for each in answer.members}
+    def started_after(body: object) -> set[int]:
+        data = machine.codec.encode(envelope_of(Proposal(body, None), 1))
+        log_of(member.replica).extend([Entry(1, core.last_index + 1, data=data)])
+        answer = decode_description(describe(member.identity, machine, core))
+        return {each.member for each in answer.members if each.has_started is not False}
 
-    assert reported() == {False}
-    log_of(member.replica).extend([Entry(term=1, index=core.last_index + 1)])
-    assert reported() == {None}
+    other = min(member.peers)
+    assert started_after(Put(b"a", b"1")) == set()
+    assert started_after(MemberPublish(other, "b", [], 7, 1, [])) == {other}
 
 
 @pytest.mark.medium
@@ -137,10 +134,3 @@ async def test_a_lost_database_never_creates_a_cluster(tmp_path: Path) -> None:
     lose_state(tmp_path)
     with pytest.raises(StateDamaged, match="member list is lost"):
         await booted(replace(config(tmp_path, "d"), initial_cluster_state="auto"))
-
-
-@pytest.mark.parametrize("initial", ["", "default=http://127.0.0.1:2380"])
-def test_auto_needs_the_initial_members(initial: str) -> None:
-    """Without another member to ask, ``auto`` is refused: it could create a second cluster."""
-    with pytest.raises(ConfigError, match="auto: needs --initial-cluster"):
-        resolve({"initial-cluster-state": "auto", "initial-cluster": initial}, {})

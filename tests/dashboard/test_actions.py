@@ -1,0 +1,214 @@
+"""Every action of the dashboard follows the same rules. `actions` has the table."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, Locator, expect
+
+from coordinator_sdk import CoordinatorError
+from coordinator_sdk.sync import Client
+from coordinator_sdk.testing import ClusterProcess, running_cluster
+from tests.dashboard import scenes
+from tests.dashboard.actions import ACTIONS, LOGINS, MAIN, Action
+from tests.dashboard.browser import ROOT, WEB, Tab, tab_of
+from tests.dashboard.scenes import PASSWORD, Scene
+from tests.dashboard.steps import log_in
+from tests.releases.released import release_of
+from tests.support.production import PASSWORD_COST
+
+FORM = "form => [...form.querySelectorAll('input, select, textarea')].map((field) => field.value)"
+ROWS = [pytest.param(name, marks=[] if name in MAIN else pytest.mark.nightly) for name in ACTIONS]
+
+
+def test_every_action_has_a_row() -> None:
+    """The table has each change that the source names, and each place that makes one."""
+    source = WEB / "src"
+    texts = {file: file.read_text(encoding="utf-8") for file in source.rglob("*.*")}
+    del texts[source / "lib/destructive.ts"], texts[source / "ui/Confirm.svelte"]
+    del texts[source / "panels/cluster/Snapshot.svelte"]  # A download changes nothing.
+    protocol = (ROOT / "sdk/typescript/src/generated/protocol.ts").read_text(encoding="utf-8")
+    quoted = re.compile(r'"([\w.]+)"').findall
+    changes = set(quoted(protocol.split("const CHANGES")[1].split(";")[0]))
+    named = changes.intersection(quoted("".join(texts.values())))
+    assert "topics.create" in named
+    assert named <= {action.operation for action in ACTIONS.values()}
+    rows = Counter(source / f"{action.source}.svelte" for action in ACTIONS.values())
+    for file, text in texts.items():
+        assert len(re.findall(r"<Confirm\b|\bask\(\{|\.make\(", text)) <= rows[file], file
+
+
+@contextmanager
+def guarded_cluster(size: int) -> Iterator[ClusterProcess]:
+    with running_cluster(size=size, options=[f"--password-cost={PASSWORD_COST}"]) as cluster:
+        with Client(*cluster.urls, connect_timeout=60) as client:
+            client.auth.init(PASSWORD)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def shared() -> Iterator[ClusterProcess]:
+    with guarded_cluster(3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def guarded(name: str, request: pytest.FixtureRequest) -> Iterator[ClusterProcess]:
+    if name in LOGINS:
+        with guarded_cluster(1) as cluster:
+            yield cluster
+    else:
+        yield request.getfixturevalue("shared")
+
+
+class Trial:
+    """One action on one object, in a tab."""
+
+    def __init__(self, tab: Tab, action: Action, scene: Scene) -> None:
+        self.action, self.scene, self.tab = action, scene, tab
+        action.prepare(scene)
+        tab.open(*scene.text(action.page).split("/", 2))
+        area = tab.page.locator("nav") if action.source.startswith("shell") else tab.content
+        if action.row:
+            area = area.locator(f"tr[data-member='{scene.text(action.row)}']")
+        self.button = area.get_by_role("button", name=scene.text(action.button), exact=True)
+        self.form = tab.page.locator("dialog form") if action.verb else tab.content
+        verb = self.form.get_by_role("button", name=action.verb, exact=True)
+        self.confirmation = verb if action.verb else self.button
+
+    def state(self) -> object:
+        try:
+            return self.action.state(self.scene)
+        except CoordinatorError as error:
+            return error.code
+
+    def open(self) -> None:
+        if self.action.verb:
+            self.button.click()
+        expect(self.confirmation).to_be_visible()
+
+    def fill(self) -> None:
+        for label, text in self.action.fields.items():
+            field = self._field(label)
+            if field.evaluate("field => field.tagName") == "SELECT":
+                field.select_option(self.scene.text(text))
+            else:
+                field.fill(self.scene.text(text))
+
+    def _field(self, label: str) -> Locator:
+        fields = self.form.locator("input, select, textarea")
+        return self.form.get_by_label(re.compile(rf"^\s*{re.escape(label)}")).and_(fields).first
+
+    def is_refused(self) -> None:
+        """Confirm, and check that the page shows an error and the cluster is unchanged."""
+        before = self.state()
+        self.confirmation.click()
+        expect(self.form.get_by_role("alert")).to_be_visible()
+        expect(self.tab.fact("outcome")).to_be_empty()
+        assert self.state() == before
+
+    def cancel(self) -> None:
+        self.form.get_by_role("button", name="Cancel", exact=True).click()
+        expect(self.form).to_have_count(0)
+
+
+@contextmanager
+def trial_of(tab: Tab, action: Action, cluster: ClusterProcess) -> Iterator[Trial]:
+    with scenes.root(cluster) as client, ExitStack() as cleanup:
+        yield Trial(tab, action, Scene(cluster, client, cleanup))
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("name", ROWS)
+def test_an_action_follows_the_rules(browser: Browser, guarded: ClusterProcess, name: str) -> None:
+    """An untouched, canceled or stale form changes nothing, and a double click acts once."""
+    action = ACTIONS[name]
+    frames: list[str] = []
+    with tab_of(browser, guarded.urls[0]) as tab:
+        tab.page.on(
+            "websocket",
+            lambda socket: socket.on("framesent", lambda sent: frames.append(str(sent))),
+        )
+        tab.page.goto(tab.url)
+        log_in(tab, "root", PASSWORD)
+        tab.is_live()
+        with trial_of(tab, action, guarded) as trial:
+            before = trial.state()
+            assert before != action.after
+            trial.open()
+            untouched = trial.form.evaluate(FORM)
+            if not action.is_complete and trial.confirmation.is_enabled():
+                trial.is_refused()
+            if action.verb:
+                trial.fill()
+                trial.cancel()
+                trial.open()
+                assert trial.form.evaluate(FORM) == untouched
+            assert trial.state() == before
+            trial.fill()
+            frames.clear()
+            trial.confirmation.dblclick(delay=50)
+            expect(tab.fact("outcome")).not_to_be_empty()
+            expect(tab.page.locator("dialog form")).to_have_count(0)
+            assert trial.state() == action.after
+            assert "".join(frames).count(f'"{action.operation}"') == 1
+        if action.meanwhile is not None:
+            with trial_of(tab, action, guarded) as trial:
+                trial.open()
+                trial.fill()
+                action.meanwhile(trial.scene)
+                trial.is_refused()
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+def test_a_drain_spares_a_replacement(browser: Browser, shared: ClusterProcess) -> None:
+    """Another process has taken the instance's ID since the dialog opened."""
+    with tab_of(browser, shared.urls[0]) as tab:
+        tab.page.goto(tab.url)
+        log_in(tab, "root", PASSWORD)
+        tab.is_live()
+        with trial_of(tab, MAIN["drain"], shared) as trial:
+            trial.open()
+            services = trial.scene.client.services
+            services.register_permanent(trial.scene.name, instance="one", address="10.0.0.9")
+            tab.shows("10.0.0.9")
+            trial.is_refused()
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.nightly
+@pytest.mark.timeout(300)
+def test_an_older_format_refuses_a_conditional_creation(browser: Browser, tmp_path: Path) -> None:
+    """Neither an upgraded member nor, after a failover, an older one drops the condition."""
+    cluster = ClusterProcess(tmp_path)
+    upgraded, *older = cluster.members
+    for member in older:
+        release_of(9).take(member)
+    with (
+        cluster,
+        Client(*cluster.urls, connect_timeout=60) as client,
+        tab_of(browser, upgraded.url) as tab,
+    ):
+        trial = Trial(tab, MAIN["create a topic"], Scene(cluster, client, ExitStack()))
+        scenes.topic(trial.scene)
+        trial.open()
+        trial.fill()
+        trial.is_refused()
+        trial.cancel()
+        tab.is_complete()
+        upgraded.kill()
+        expect(tab.fact("member")).not_to_have_text(upgraded.name)
+        cluster.leader()
+        trial.open()
+        trial.fill()
+        trial.is_refused()
