@@ -22,12 +22,18 @@ async def test_a_member_survives_valid_requests_of_every_operation(tmp_path):
 
 @pytest.mark.provokes_failures
 @pytest.mark.slow
+@pytest.mark.timeout(300)
 async def test_a_schedule_that_cannot_be_planned_would_be_found(tmp_path, monkeypatch):
-    """Without the check of a cron expression in its own zone, the generated requests find one."""
+    """Without the check of a cron expression in its own zone, the generated requests find one.
+
+    Requests copy values from the answers of a member on a real clock, so a seed does not fix them.
+    The trial ends at the violation, and its limit is far above the few hundred steps that it needs
+    on average.
+    """
 
     def check_in_utc_only(every, zone):
         return SimpleNamespace(after=lambda at_ms: 0, offset_s=timetable_of(every, zone).offset_s)
 
     monkeypatch.setattr(schedules_api, "timetable_of", check_in_utc_only)
     with pytest.raises(Violation, match=r"Planning a schedule failed .* never runs"):
-        await Trial(1, tmp_path, Coverage()).run(steps=1500, only="schedules.")
+        await Trial(1, tmp_path, Coverage()).run(steps=15_000, only="schedules.")
