@@ -391,6 +391,19 @@ def test_put_prompts_for_a_value_only_at_a_terminal(
 
 
 @pytest.mark.medium
+def test_put_refuses_an_assignment_only_at_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Ctrl-D would store an empty key `color=red`; a script may pipe a value for such a key."""
+    typed = io.TextIOWrapper(io.BytesIO(b"hello"))
+    monkeypatch.setattr(sys, "stdin", typed)
+    flags = parse("put", "color=red")
+    assert kv.put_of(flags, flags.args).key == b"color=red"
+    monkeypatch.setattr(typed, "isatty", lambda: True)
+    with pytest.raises(CommandError, match="separate a key and its value"):
+        kv.put_of(flags, flags.args)
+    assert kv.put_of(flags, ["color=red", "yes"]).key == b"color=red"
+
+
+@pytest.mark.medium
 def test_ls_and_list_are_synonyms() -> None:
     """Every group accepts both words; where they are arguments, they stay as typed."""
     tree = completion.walk(build_parser(), "")

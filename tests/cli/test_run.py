@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import signal
 import socket
@@ -157,9 +158,9 @@ def test_the_arguments_of_a_coordinated_application_apply(
     ctl: Ctl, server: CoordinatorProcess, tmp_path: Path
 ) -> None:
     """Its startup, check and description count, although its port opened first, as under gunicorn;
-    flags take precedence, and what cannot apply is named."""
+    flags take precedence."""
     port = str(free_port())
-    flags = ("--port", port, "--tag", "flag", "--service-version", "2")
+    flags = ("--port", port, "--tag", "flag", "--service-version", "2", "--instance", "given")
     command = (sys.executable, "-c", APPLICATION, port, str(tmp_path), server.url)
     running = ctl.start("run", "app", *flags, "--", *command)
     with Client(server.url) as client:
@@ -179,9 +180,47 @@ def test_the_arguments_of_a_coordinated_application_apply(
         (tmp_path / "sick").unlink()
         until_shown("eu-1", "passing", "")
         (one,) = client.services.discover("app", statuses=["*"])
-    assert (one.tags, one.version, one.weight) == (["flag", "app"], "2", 3)
+    assert (one.instance, one.tags, one.version, one.weight) == ("given", ["flag", "app"], "2", 3)
     running.interrupt()
-    assert "instance= is ignored: pass --instance" in running.stderr
+
+
+IDENTIFIED = """
+import asyncio, json, sys
+from coordinator_sdk import Client
+from coordinator_sdk.web import coordinated
+
+port, url, arguments = int(sys.argv[1]), sys.argv[2], json.loads(sys.argv[3])
+
+async def main():
+    await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", port)
+    async with coordinated(service="named", port=port, client=lambda: Client(url), **arguments)():
+        await asyncio.Event().wait()
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "value"), [("address", "localhost"), ("instance", "mine"), ("ttl", 5.0)]
+)
+def test_an_argument_that_only_a_flag_can_apply_stops_the_application(
+    ctl: Ctl, server: CoordinatorProcess, name: str, value: object
+) -> None:
+    """Callers must not get another address than the application has named; the remedy works."""
+    port = str(free_port())
+    arguments = json.dumps({name: value, "zone": "eu-1"})
+    command = ("--", sys.executable, "-c", IDENTIFIED, port, server.url, arguments)
+    words = ("run", "named", "--port", port, "--drain", "0")
+    done = ctl.run(*words, *command)
+    assert done.returncode == 128
+    assert f"pass --{name} {value} to coordctl run" in done.stderr
+    with Client(server.url) as client:
+        assert client.services.discover("named", statuses=["*"]) == []
+        running = ctl.start(*words, f"--{name}", str(value), *command)
+        block_until("its report", lambda: client.services.discover("named", zone="eu-1"))
+    running.interrupt()
+    assert "to coordctl run" not in running.stderr
 
 
 @pytest.mark.slow

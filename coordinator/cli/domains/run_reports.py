@@ -12,15 +12,18 @@ import msgspec
 
 from coordinator.cli import output
 from coordinator_sdk import _internal
+from coordinator_sdk.sessions import DEFAULT_TTL
 from coordinator_sdk.web._run_channel import SOCKET_VARIABLE, Report
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from coordinator_sdk.web import ServedPort
 
 LINE_BYTES_MAX: Final = 1 << 20
 STARTING: Final = "the application is starting"
-FLAGS: Final = {"address": "--address", "instance": "--instance", "ttl": "--ttl"}
-"""The arguments that identify a registration or its session, which only flags can set."""
+IDENTITY_DEFAULTS: Final = {"address": "", "instance": "", "ttl": DEFAULT_TTL}
+"""Only flags can set these, because the port may be registered before the application starts."""
 
 _decode = msgspec.json.Decoder(Report).decode
 
@@ -31,10 +34,15 @@ class Reports:
     Attributes:
         folder: The private folder of the socket; empty if it could not be created.
         environment: The variables that let the application find the socket.
+        refusal: Why the application was stopped; empty if it was not.
     """
 
-    def __init__(self, served: ServedPort, service: str, flags: dict[str, Any]) -> None:
+    def __init__(
+        self, served: ServedPort, service: str, flags: dict[str, Any], stop: Callable[[], None]
+    ) -> None:
         """Prepare to listen; ``flags`` are the arguments with which ``served`` was created."""
+        self.refusal = ""
+        self._stop = stop
         self.folder = ""
         self.environment = {SOCKET_VARIABLE: ""}  # An outer command's socket must not be inherited.
         self._served = served
@@ -72,14 +80,24 @@ class Reports:
     def _describe(self, options: dict[str, Any]) -> None:
         """Add the application's arguments to the flags, which take precedence.
 
-        A flag that has its default value counts as not given.
+        A flag that has its default value counts as not given. An argument that only a missing flag
+        could apply stops the application.
         """
-        if options == self._options:
+        if options == self._options or self.refusal:
             return
         self._options, flags = options, self._flags
-        for name, flag in FLAGS.items():
-            if options.get(name, flags[name]) != flags[name]:
-                output.notify(f"the application's {name}= is ignored: pass {flag} to coordctl run")
+        missing = [
+            f"--{name} {options[name]}"
+            for name, default in IDENTITY_DEFAULTS.items()
+            if name in options and flags[name] == default
+        ]
+        if missing:
+            self.refusal = (
+                "the application's address, instance and ttl cannot be applied: pass "
+                f"{' '.join(missing)} to coordctl run, or omit them from coordinated()"
+            )
+            _internal.set_failure(self._served, "arguments", self.refusal)
+            self._stop()
         _internal.describe(
             self._served,
             tags=list(dict.fromkeys([*flags["tags"], *options.get("tags", ())])),
@@ -90,7 +108,7 @@ class Reports:
         )
 
     async def __aenter__(self) -> Self:
-        # A read-only file system must not keep a server from starting; an application then warns.
+        # A read-only file system must not keep a server from starting if it has nothing to report.
         with contextlib.suppress(OSError):
             self.folder = tempfile.mkdtemp(prefix="coordctl-")
             path = f"{self.folder}/run"
