@@ -474,7 +474,7 @@ async def test_closing_works_in_every_state(server: FakeServer, state: str) -> N
     async with asyncio.timeout(10):
         await client.close()
     results = await asyncio.gather(*calls, return_exceptions=True)
-    assert all(isinstance(result, ClientClosed | asyncio.CancelledError) for result in results)
+    assert all(isinstance(result, ClientClosed) for result in results)
     assert leftovers() == []
 
 
