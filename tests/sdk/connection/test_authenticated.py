@@ -375,3 +375,27 @@ async def test_a_client_keeps_writing_when_its_token_names_another_user(
         stored = await client.kv.get("before/k")
         assert stored is not None
         assert stored.version == 2
+
+
+@pytest.mark.parametrize("missing", ["schedule:serve", "session:open"])
+async def test_a_schedule_that_its_user_may_not_serve_stops_the_start(
+    server: CoordinatorProcess, root: Client, missing: str
+) -> None:
+    user = f"without-{missing.replace(':', '-')}"
+    await root.auth.add_user(user, SECRET)
+    await root.auth.add_role(user)
+    await root.auth.grant_role(user, user)
+    for action in {"schedule:serve", "session:open"} - {missing}:
+        await root.auth.allow(user, action)
+
+    async def report() -> None:
+        pass
+
+    async def start() -> None:
+        client = Client(server.url, auth=Password(user, SECRET))
+        client.schedules.every("@daily", user)(report)
+        async with client:
+            await asyncio.Event().wait()
+
+    with pytest.raises(PermissionDenied, match=missing):
+        await start()
