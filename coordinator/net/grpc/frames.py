@@ -57,10 +57,6 @@ class ConnectionBroken(Exception):
 class StreamBroken(Exception):
     """An HTTP/2 stream error: a request is malformed, and its stream must be reset."""
 
-    def __init__(self, code: H2Error, reason: str) -> None:
-        super().__init__(reason)
-        self.code = code
-
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
     """Encode a frame."""

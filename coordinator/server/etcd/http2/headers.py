@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from coordinator.net.grpc.frames import H2Error, StreamBroken
+from coordinator.net.grpc.frames import StreamBroken
 from coordinator.net.grpc.hpack_decoder import BAD, KEPT, PSEUDO, HeaderField, HpackDecoder
 from coordinator.server.etcd.http2.compression import IDENTITY
 
@@ -79,7 +79,7 @@ def _seconds(text: bytes | None) -> float | None:
         return None
     timeout = parse_timeout(text)
     if timeout is None:
-        raise StreamBroken(H2Error.PROTOCOL_ERROR, "grpc-timeout is malformed")
+        raise StreamBroken("grpc-timeout is malformed")
     return timeout
 
 
@@ -140,14 +140,14 @@ def request_head(headers: list[HeaderField]) -> RequestHead:
     for name, value, kind in headers:
         if kind == PSEUDO:
             if has_seen_regular or name in pseudo or name not in _PSEUDO:
-                raise StreamBroken(H2Error.PROTOCOL_ERROR, "the pseudo-headers are invalid")
+                raise StreamBroken("the pseudo-headers are invalid")
             pseudo[name] = value
             continue
         has_seen_regular = True
         if kind == KEPT:
             fields.setdefault(name, value)
         elif kind == BAD:
-            raise StreamBroken(H2Error.PROTOCOL_ERROR, "a header is malformed")
+            raise StreamBroken("a header is malformed")
     if not pseudo.get(b":path") or b":method" not in pseudo or b":scheme" not in pseudo:
-        raise StreamBroken(H2Error.PROTOCOL_ERROR, "method, scheme and path are required")
+        raise StreamBroken("method, scheme and path are required")
     return RequestHead(pseudo[b":method"], pseudo[b":path"], fields)

@@ -49,15 +49,11 @@ def put_of(m: Message) -> Put:
 
 def range_of(m: Message) -> Range:
     """Translate a RangeRequest; a negative revision means the current one."""
-    return _range_of(m, max(m.revision, 0))
-
-
-def _range_of(m: Message, revision: int) -> Range:
     return Range(
         key=m.key,
         range_end=m.range_end,
         limit=m.limit,
-        revision=revision,
+        revision=max(m.revision, 0),
         sort_order=m.sort_order,
         sort_target=m.sort_target,
         keys_only=m.keys_only,
@@ -95,7 +91,9 @@ def _op_of(m: Message, ops_max: int) -> Any:
         return put_of(m.request_put)
     if kind == "request_range":
         # In a transaction etcd takes a negative revision literally, so it may count as compacted.
-        return _range_of(m.request_range, m.request_range.revision)
+        op = range_of(m.request_range)
+        op.revision = m.request_range.revision
+        return op
     if kind == "request_delete_range":
         return delete_of(m.request_delete_range)
     return txn_of(m.request_txn, ops_max) if kind == "request_txn" else None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from coordinator.net.grpc.classes import Message, encoded
 from coordinator.server.etcd.services.service import EtcdService
@@ -12,8 +12,6 @@ from coordinator_sdk.protocol import auth
 if TYPE_CHECKING:
     from coordinator.server.etcd.calls import Call, Served
 
-EVERYTHING: Final = auth.KeyPermission(int(auth.Access.READWRITE), b"", b"\0")
-"""The permission that is shown for the root role."""
 _Fill = Callable[[Message, Any], None]
 
 
@@ -60,7 +58,7 @@ def _fill_status(answer: Message, result: auth.AuthStatusResult) -> None:
 
 
 def _fill_role(answer: Message, role: auth.RoleInfo) -> None:
-    for permission in [EVERYTHING] if role.role == auth.ROOT else role.keys:
+    for permission in role.keys:
         answer.perm.add(
             permType=permission.access, key=permission.key, range_end=permission.range_end
         )

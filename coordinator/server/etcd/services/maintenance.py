@@ -111,8 +111,7 @@ class MaintenanceService(EtcdService):
 
     async def _hash(self, call: Call, m: Message) -> bytes:
         await confirm_operator(self.node, call.caller)
-        answer = self.method("Hash").response()
-        answer.hash = await hash_at(self.node, self.node.revision)
+        answer = self.method("Hash").response(hash=await hash_at(self.node, self.node.revision))
         return self.headers.now() + encoded(answer)
 
     async def _hash_kv(self, call: Call, m: Message) -> bytes:
@@ -135,8 +134,7 @@ class MaintenanceService(EtcdService):
         if m.action != _CANCEL:
             is_version = _VERSION.fullmatch(m.version) is not None
             raise etcd_error(NO_DOWNGRADE if is_version else WRONG_VERSION)
-        answer = self.method("Downgrade").response()
-        answer.version = ETCD_CLUSTER_VERSION
+        answer = self.method("Downgrade").response(version=ETCD_CLUSTER_VERSION)
         call.reply(self.headers.now() + encoded(answer))
 
     def _snapshot(self, call: Call, m: Message) -> None:
@@ -149,10 +147,9 @@ class MaintenanceService(EtcdService):
         try:
             while chunk := await asyncio.to_thread(file.read, PORTION_BYTES):
                 left -= len(chunk)
-                answer = self.method("Snapshot").response()
-                answer.blob = chunk
-                answer.remaining_bytes = left
-                answer.version = ETCD_CLUSTER_VERSION
+                answer = self.method("Snapshot").response(
+                    blob=chunk, remaining_bytes=left, version=ETCD_CLUSTER_VERSION
+                )
                 await _wait_for_reader(call)
                 call.send(encoded(answer))
         finally:

@@ -86,8 +86,7 @@ class WatchCall(AuthorizedCall):
         op = translate.watch_of(m)
         reason = COMPACTED if m.start_revision < 0 else self._refusal_reason(m.watch_id, op)
         if reason:
-            answer = WatchResponse(watch_id=-1, created=True, canceled=True)
-            answer.cancel_reason = reason
+            answer = WatchResponse(watch_id=-1, created=True, canceled=True, cancel_reason=reason)
             self._answer(answer)
             return
         watch_id = m.watch_id or self._free_id()
