@@ -12,23 +12,18 @@ from msgspec import Struct
 
 from coordinator.api.checks import TEXT_BYTES_MAX, refuse_controls
 from coordinator.api.connection import Connection
-from coordinator.api.field_rules import check_count, invalid
-from coordinator.api.item_limits import CERTIFICATE_NAMES_MAX
-from coordinator.api.login.authentication import Authenticator, now_ms
+from coordinator.api.field_rules import invalid
+from coordinator.api.login.authentication import Authenticator
 from coordinator.api.login.authorization import authorize, check_credential
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.credentials import api_key_text, new_api_secret
 from coordinator.api.login.credentials.passwords import check_password
-from coordinator.api.registry import Change, Live, Operation, chosen_id
+from coordinator.api.registry import Change, Live, Operation, fill_id
 from coordinator.api.retries import was_decided
 from coordinator.api.route import Route
 from coordinator.node.node import Node
 from coordinator.operations import login, role_rules
 from coordinator.state.permissions.commands import check_action, check_lengths, check_names
-from coordinator.state.permissions.rights import (
-    caller_roles,
-    restriction_of,
-)
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,
@@ -174,7 +169,7 @@ def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
         **role_rules.operations(),
         auth.ApiKeyCreate: Change(
             _check_secret,
-            _choose_key,
+            partial(fill_id, "key"),
             prepare_secrets=_make_secret,
             route=Route(
                 "POST /api-keys",
@@ -296,7 +291,6 @@ async def _make_secret(
 
 
 def _check_certificates(op: auth.UserAdd | auth.UserSetCertificates) -> None:
-    check_count("certificate_names", op.certificate_names, CERTIFICATE_NAMES_MAX)
     for index, name in enumerate(op.certificate_names):
         if not name:
             raise invalid(f"certificate_names[{index}]", "must not be empty")
@@ -322,11 +316,6 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
         for field in ("namespace", "name"):
             if "*" in getattr(op.domain, field)[:-1]:
                 raise invalid(f"domain.{field}", "`*` is only allowed at the end")
-
-
-def _choose_key(op: auth.ApiKeyCreate, caller: Caller, id: int) -> None:
-    if not op.key:
-        op.key = chosen_id(caller, id)
 
 
 # ---------------------------------------------------------------- reading
@@ -371,19 +360,12 @@ def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     """Describe a caller: its user, roles, permissions and the expiry of its token."""
     store = node.machine.auth
     check_credential(node, caller)
-    roles = caller_roles(store, caller.actor, caller.scope)
-    held_roles = [store.roles[role] for role in roles if role in store.roles]
-    return Identity(
-        user=caller.actor,
-        roles=roles,
-        scope=restriction_of(caller.scope),
-        expires_ms=caller.expires_ms,
-        clock_ms=now_ms(),
-        enabled=store.enabled,
-        keys=[permission for role in held_roles for permission in role.keys],
-        domains=[permission for role in held_roles for permission in role.domains],
-        insecure_open=node.config.insecure_open,
-    )
+    identity = login.identity_of(node, caller)
+    held_roles = [store.roles[role] for role in identity.roles if role in store.roles]
+    identity.keys = [permission for role in held_roles for permission in role.keys]
+    identity.domains = [permission for role in held_roles for permission in role.domains]
+    identity.insecure_open = node.config.insecure_open
+    return identity
 
 
 def _read_operation(find: Callable[[Node, Caller, Any], Struct], route: Route) -> Live:

@@ -14,8 +14,9 @@ from fastapi import Request, Response
 from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.routes import ALWAYS, answer_headers, documented, new_router
 from coordinator.api.http.streamed_response import StreamedResponse
-from coordinator.api.login.authorization import authorize_backup
+from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh
+from coordinator.state.permissions.core_rules import BACKUP
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
 from coordinator.storage.identity import backup_path
 from coordinator.storage.large_files import close_unlinked
@@ -93,7 +94,7 @@ class Backups:
             NoSpace: The disk is full.
             CoordinatorError: The backup failed for another reason.
         """
-        authorize_backup(self._node, caller)
+        authorize(self._node, caller, None, BACKUP)
         if self._lock.locked():
             raise errors.Exhausted(
                 "another backup is in progress; try again later", limit="backups"
@@ -102,7 +103,7 @@ class Backups:
             if self._node.serving.lost_file:
                 return await _rescue(self._node)
             await fresh_within_timeout(self._node)
-            authorize_backup(self._node, caller)  # A revocation may just have been applied.
+            authorize(self._node, caller, None, BACKUP)  # A revocation may just have been applied.
             return await _save(self._node, backup_path(self._node.config.data_dir))
 
 

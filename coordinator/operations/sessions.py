@@ -11,9 +11,8 @@ from coordinator.api.domain_api import DomainApi, Titles, titles_of
 from coordinator.api.field_rules import invalid
 from coordinator.api.listing import id_of
 from coordinator.api.login.authorization import redacted
-from coordinator.api.login.caller import Caller
 from coordinator.api.reading import View, joined, lease_times, read_long
-from coordinator.api.registry import Change, ListQuery, Live, Operation, chosen_id
+from coordinator.api.registry import Change, ListQuery, Live, Operation, fill_id
 from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_lease
 from coordinator.state.keyspace.records import SYSTEM, USER
@@ -48,7 +47,7 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
     return {
         SessionOpen: Change(
             _check_open,
-            prepare=_choose_session,
+            prepare=partial(fill_id, "session"),
             admit=admit_lease,
             route=Route(
                 "POST /sessions",
@@ -82,11 +81,6 @@ def _check_open(op: SessionOpen) -> None:
         raise invalid(
             "metadata", f"names and values must be at most {METADATA_BYTES_MAX} bytes in total"
         )
-
-
-def _choose_session(op: SessionOpen, caller: Caller, id: int) -> None:
-    if not op.session:
-        op.session = chosen_id(caller, id)
 
 
 async def _get(titles: Titles, connection: Connection, id: int, op: SessionGet) -> None:

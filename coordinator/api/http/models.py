@@ -307,10 +307,8 @@ def _type(info: inspect.Type, is_body: bool) -> Any:
 
 def _union(info: inspect.UnionType, is_body: bool) -> Any:
     options = [part for part in info.types if not isinstance(part, inspect.NoneType)]
-    is_optional = len(options) < len(info.types)
     if len(options) == 1:
-        only = _type(options[0], is_body)
-        return Union[only, None] if is_optional else only  # noqa: UP007 - built at run time
+        return Union[_type(options[0], is_body), None]  # noqa: UP007 - built at run time
     kinds = [part.cls for part in options if isinstance(part, inspect.StructType)]
     suffix = "Operation" if is_body else "Item"
     parts = tuple(

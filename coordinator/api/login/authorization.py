@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.state.permissions import authorize as access
-from coordinator.state.permissions.core_rules import BACKUP
 from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol.auth import INVALID_TOKEN, AuthStatus
@@ -59,16 +58,6 @@ def check_credential(node: Node, caller: Caller) -> None:
         # The user has no record. A certificate or another issuer still proves its name.
         if caller.is_login:
             raise Unauthenticated(INVALID_TOKEN) from None
-
-
-def authorize_backup(node: Node, caller: Caller) -> None:
-    """Check that a caller may download a backup.
-
-    Raises:
-        Unauthenticated: The caller has to log in.
-        PermissionDenied: The caller has no permission.
-    """
-    authorize(node, caller, None, BACKUP)
 
 
 def redacted(node: Node, caller: Caller, request: Any, result: ResultT) -> ResultT:
