@@ -11,7 +11,7 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -19,9 +19,6 @@ from coordinator.agent.definitions import ServiceDefinition
 from coordinator.agent.errors import CannotStart
 from coordinator.storage.files import DiskFiles, discard, write_file
 from coordinator_sdk.protocol.services import Instance
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 COPY_FILE: Final = "catalog.msgpack"
 INDEX_FILE: Final = "index"
@@ -156,29 +153,29 @@ class Store:
 
     async def write_service(self, id: str, service: StoredService | None) -> None:
         """Write a registration, or delete it if ``service`` is None."""
-        directory, name = str(self._services), f"{hashlib.sha256(id.encode()).hexdigest()}.json"
-
-        def write() -> None:
-            if service is None:
-                discard(self._files, f"{directory}/{name}")
-                self._files.sync_directory(directory)
-            else:
-                write_file(self._files, directory, name, msgspec.json.encode(service))
-
-        await self._run(write)
+        data = None if service is None else msgspec.json.encode(service)
+        await self._write(self._services, f"{hashlib.sha256(id.encode()).hexdigest()}.json", data)
 
     async def write_statuses(self, statuses: StoredStatuses) -> None:
         """Write the statuses of all checks."""
-        data = msgspec.json.encode(statuses)
-        await self._run(lambda: write_file(self._files, str(self._root), STATUSES_FILE, data))
+        await self._write(self._root, STATUSES_FILE, msgspec.json.encode(statuses))
 
     async def write_index(self, index: int) -> None:
         """Write the catalog's index, which is saved more often than a large catalog."""
-        await self._run(lambda: write_file(self._files, str(self._root), INDEX_FILE, b"%d" % index))
+        await self._write(self._root, INDEX_FILE, b"%d" % index)
 
     async def write_catalog(self, data: bytes) -> None:
         """Write the copy of the catalog, which is a `StoredCatalog` in MessagePack."""
-        await self._run(lambda: write_file(self._files, str(self._root), COPY_FILE, data))
+        await self._write(self._root, COPY_FILE, data)
 
-    async def _run(self, work: Callable[[], None]) -> None:
-        await asyncio.get_running_loop().run_in_executor(self._writer, work)
+    async def _write(self, directory: Path, name: str, data: bytes | None) -> None:
+        """Write a file in the writer thread, or delete it if ``data`` is None."""
+
+        def write() -> None:
+            if data is None:
+                discard(self._files, str(directory / name))
+                self._files.sync_directory(str(directory))
+            else:
+                write_file(self._files, str(directory), name, data)
+
+        await asyncio.get_running_loop().run_in_executor(self._writer, write)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from starlette.responses import Response
 
@@ -18,36 +19,26 @@ from coordinator.agent.definitions import (
 )
 from coordinator.agent.errors import NameTaken, Refusal
 from coordinator.agent.fields import Fields
-from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, json_answer
+from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, Query, json_answer
+from coordinator.agent.http.rendering import Renderer
+from coordinator.agent.publisher import Publisher
+from coordinator.agent.registry import Registry
+from coordinator.agent.reloading import Reloader
+from coordinator.agent.settings import Settings
 from coordinator_sdk.protocol.services import CRITICAL, PASSING, WARNING
-
-if TYPE_CHECKING:
-    from coordinator.agent.http.queries import Query
-    from coordinator.agent.http.rendering import Renderer
-    from coordinator.agent.publisher import Publisher
-    from coordinator.agent.registry import Registry
-    from coordinator.agent.reloading import Reloader
-    from coordinator.agent.settings import Settings
 
 _BEATS: Final = {"pass": PASSING, "warn": WARNING, "fail": CRITICAL}
 
 
+@dataclass
 class AgentRoutes:
     """Changes and lists the registry."""
 
-    def __init__(
-        self,
-        settings: Settings,
-        registry: Registry,
-        publisher: Publisher,
-        renderer: Renderer,
-        reloader: Reloader,
-    ) -> None:
-        self._settings = settings
-        self._registry = registry
-        self._publisher = publisher
-        self._render = renderer
-        self._reloader = reloader
+    settings: Settings
+    registry: Registry
+    publisher: Publisher
+    renderer: Renderer
+    reloader: Reloader
 
     def routes(self) -> list[Endpoint]:
         """Return the routes."""
@@ -76,11 +67,11 @@ class AgentRoutes:
         ]
 
     async def _self(self, query: Query) -> Response:
-        settings = self._settings
+        settings = self.settings
         config = {
             "Datacenter": settings.datacenter,
             "NodeName": settings.node,
-            "NodeID": self._render.own_node()["ID"],
+            "NodeID": self.renderer.own_node()["ID"],
             "Server": False,
             "Version": __version__,
         }
@@ -89,23 +80,23 @@ class AgentRoutes:
         return json_answer({"Config": config, "Member": member, "Meta": {}})
 
     async def _reload(self, query: Query) -> Response:
-        await self._reloader.reload()
+        await self.reloader.reload()
         return Response()
 
     async def _services(self, query: Query) -> Response:
-        services = self._registry.services.items()
-        return json_answer({id: self._render.local_service(s.definition) for id, s in services})
+        services = self.registry.services.items()
+        return json_answer({id: self.renderer.local_service(s.definition) for id, s in services})
 
     async def _service(self, query: Query) -> Response:
-        service = self._registry.service(query.path_params["id"])
-        return json_answer(self._render.local_service(service.definition))
+        service = self.registry.service(query.path_params["id"])
+        return json_answer(self.renderer.local_service(service.definition))
 
     async def _checks(self, query: Query) -> Response:
-        lists = map(self._render.local_checks, self._registry.services.values())
+        lists = map(self.renderer.local_checks, self.registry.services.values())
         return json_answer({check["CheckID"]: check for checks in lists for check in checks})
 
     async def _register(self, query: Query) -> Response:
-        definition, registry = parse_service(await query.document()), self._registry
+        definition, registry = parse_service(await query.document()), self.registry
         replaces_checks, given = query.flag("replace-existing-checks"), definition.checks
         async with registry.changing:
             former = registry.services.get(definition.id)
@@ -117,7 +108,7 @@ class AgentRoutes:
             for check in given:
                 registry.service(definition.id).checks[check.id].restart_timers()
         try:
-            await self._publisher.settle(definition.id)
+            await self.publisher.settle(definition.id)
         except NameTaken:
             raise
         except Refusal:
@@ -134,33 +125,33 @@ class AgentRoutes:
 
     async def _deregister(self, query: Query) -> Response:
         id = query.path_params["id"]
-        async with self._registry.changing:
-            await self._registry.remove(id)
+        async with self.registry.changing:
+            await self.registry.remove(id)
         return await self._settled(id)
 
     async def _maintain(self, query: Query) -> Response:
         if not query.text("enable"):
             raise Refusal("enable: expected true or false")
         reason = (query.text("reason") or "maintenance") if query.flag("enable") else None
-        async with self._registry.changing:
-            definition = self._registry.service(query.path_params["id"]).definition
-            await self._registry.put(definition, reason)
+        async with self.registry.changing:
+            definition = self.registry.service(query.path_params["id"]).definition
+            await self.registry.put(definition, reason)
         return await self._settled(definition.id)
 
     async def _add_check(self, query: Query) -> Response:
         id, check = parse_added_check(await query.document())
-        async with self._registry.changing:
-            service = self._registry.service(id)
+        async with self.registry.changing:
+            service = self.registry.service(id)
             definition = with_checks(service.definition, service.definition.checks, [check])
-            await self._registry.put(definition, service.maintenance)
+            await self.registry.put(definition, service.maintenance)
         return await self._settled(id)
 
     async def _remove_check(self, query: Query) -> Response:
         id = query.path_params["id"]
-        async with self._registry.changing:
-            service = self._registry.owner_of(id)
+        async with self.registry.changing:
+            service = self.registry.owner_of(id)
             kept = [check for check in service.definition.checks if check.id != id]
-            await self._registry.put(with_checks(service.definition, kept), service.maintenance)
+            await self.registry.put(with_checks(service.definition, kept), service.maintenance)
         return await self._settled(service.definition.id)
 
     async def _update_check(self, query: Query) -> Response:
@@ -173,7 +164,7 @@ class AgentRoutes:
 
     async def _beat(self, status: str, query: Query, output: str = "") -> Response:
         id = query.path_params["id"]
-        service = self._registry.owner_of(id)
+        service = self.registry.owner_of(id)
         check = service.checks[id]
         if check.definition.kind != TTL:
             raise Refusal(f"check {id!r} is run by the agent; only TTL checks can be updated")
@@ -184,5 +175,5 @@ class AgentRoutes:
     async def _settled(self, id: str) -> Response:
         """Answer a change that stands even if the cluster refuses it; the publisher logs that."""
         with contextlib.suppress(Refusal):
-            await self._publisher.settle(id)
+            await self.publisher.settle(id)
         return Response()

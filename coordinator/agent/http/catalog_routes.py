@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 import msgspec
 
-from coordinator.agent.catalog import EVERYTHING, NAMES, topic_of
+from coordinator.agent.catalog import EVERYTHING, NAMES, Catalog, topic_of
+from coordinator.agent.cluster import Cluster
 from coordinator.agent.definitions import SEVERITY
 from coordinator.agent.errors import Refusal
 from coordinator.agent.http.queries import (
@@ -19,7 +21,11 @@ from coordinator.agent.http.queries import (
     IndexedAnswer,
     json_answer,
 )
+from coordinator.agent.http.rendering import Json, Renderer
 from coordinator.agent.instances import id_of, node_of
+from coordinator.agent.settings import Settings
+from coordinator.agent.view import View
+from coordinator.agent.waiting import Waiters
 from coordinator_sdk.errors import CoordinatorError, PermissionDenied
 from coordinator_sdk.protocol.services import PASSING
 
@@ -28,13 +34,7 @@ if TYPE_CHECKING:
 
     from starlette.responses import Response
 
-    from coordinator.agent.catalog import Catalog
-    from coordinator.agent.cluster import Cluster
     from coordinator.agent.http.queries import Query
-    from coordinator.agent.http.rendering import Json, Renderer
-    from coordinator.agent.settings import Settings
-    from coordinator.agent.view import View
-    from coordinator.agent.waiting import Waiters
     from coordinator_sdk.protocol.cluster import MemberInfo
     from coordinator_sdk.protocol.services import Instance
 
@@ -43,25 +43,17 @@ LEADER_SECONDS: Final = 1.0
 logger = logging.getLogger("coordinator.agent")
 
 
+@dataclass
 class CatalogRoutes:
     """Answers queries about all services from the catalog."""
 
-    def __init__(
-        self,
-        settings: Settings,
-        cluster: Cluster,
-        catalog: Catalog,
-        waiters: Waiters,
-        renderer: Renderer,
-        view: View,
-    ) -> None:
-        self._settings = settings
-        self._cluster = cluster
-        self._catalog = catalog
-        self._waiters = waiters
-        self._render = renderer
-        self._view = view
-        self._may_read_cluster = True
+    settings: Settings
+    cluster: Cluster
+    catalog: Catalog
+    waiters: Waiters
+    renderer: Renderer
+    view: View
+    _may_read_cluster = True
 
     def routes(self) -> list[Endpoint]:
         """Return the routes."""
@@ -84,36 +76,36 @@ class CatalogRoutes:
         self, query: Query, topic: Hashable, build: Callable[[], object], *options: Hashable
     ) -> Response:
         """Block if the caller is up to date, then answer; ``options`` select the answer."""
-        catalog, index, seconds = self._catalog, query.number("index"), query.wait_seconds
+        catalog, index, seconds = self.catalog, query.number("index"), query.wait_seconds
         consistent, form = query.is_consistent, (query.scope["path"], *options)
         if consistent or not catalog.revision:
-            await self._cluster.require_catalog(consistent=consistent)
+            await self.cluster.require_catalog(consistent=consistent)
         if index > catalog.index:
             seconds = min(seconds, UNKNOWN_INDEX_SECONDS)
         if index >= catalog.index_of(topic):
-            await self._waiters.wait(topic, seconds, query.caller_left)
+            await self.waiters.wait(topic, seconds, query.caller_left)
             if consistent:
-                await self._cluster.require_catalog(consistent=True)
+                await self.cluster.require_catalog(consistent=True)
         body = catalog.answer(topic, form, lambda: msgspec.json.encode(build()))
-        return IndexedAnswer(body, catalog.index_of(topic), self._cluster.age)
+        return IndexedAnswer(body, catalog.index_of(topic), self.cluster.age)
 
     def _instances(self, name: str | None, tags: frozenset[str] = frozenset()) -> list[Instance]:
-        tagged = self._view.instances(name, tags)
+        tagged = self.view.instances(name, tags)
         return sorted(tagged, key=lambda instance: (node_of(instance), id_of(instance)))
 
     def _checks(self, instances: list[Instance]) -> list[Json]:
-        return [check for instance in instances for check in self._render.checks(instance)]
+        return [check for instance in instances for check in self.renderer.checks(instance)]
 
     def _all_checks(self) -> list[Json]:
         instances = self._instances(None)
-        nodes = [self._render.node_check(node["Node"]) for node in self._render.nodes(instances)]
+        nodes = [self.renderer.node_check(node["Node"]) for node in self.renderer.nodes(instances)]
         return nodes + self._checks(instances)
 
     async def _health(self, query: Query) -> Response:
         name, tags, only_passing = _service_name(query), _tags(query), query.flag("passing")
 
         def build() -> list[Json]:
-            render, entries = self._render, []
+            render, entries = self.renderer, []
             for instance in self._instances(name, tags):
                 if only_passing and not instance._receives_traffic():
                     continue
@@ -148,19 +140,19 @@ class CatalogRoutes:
         )
 
     async def _services(self, query: Query) -> Response:
-        return await self._answer(query, NAMES, self._view.services)
+        return await self._answer(query, NAMES, self.view.services)
 
     async def _service(self, query: Query) -> Response:
         name, tags = _service_name(query), _tags(query)
 
         def build() -> list[Json]:
-            return [self._render.catalog_entry(i) for i in self._instances(name, tags)]
+            return [self.renderer.catalog_entry(i) for i in self._instances(name, tags)]
 
         return await self._answer(query, topic_of(name), build, tags)
 
     async def _nodes(self, query: Query) -> Response:
         return await self._answer(
-            query, EVERYTHING, lambda: self._render.nodes(self._view.instances())
+            query, EVERYTHING, lambda: self.renderer.nodes(self.view.instances())
         )
 
     async def _node(self, query: Query) -> Response:
@@ -168,32 +160,32 @@ class CatalogRoutes:
 
         def build() -> Json | None:
             instances = [i for i in self._instances(None) if node_of(i).lower() == name]
-            nodes = [n for n in self._render.nodes(instances) if n["Node"].lower() == name]
+            nodes = [n for n in self.renderer.nodes(instances) if n["Node"].lower() == name]
             services: Json = {}
             for instance in instances:
                 # Without an agent, ids are unique only within their service.
                 id = id_of(instance)
                 key = f"{instance.service}:{id}" if id in services else id
-                services[key] = self._render.service(instance)
+                services[key] = self.renderer.service(instance)
             return {"Node": nodes[0], "Services": services} if nodes else None
 
         return await self._answer(query, EVERYTHING, build)
 
     async def _datacenters(self, query: Query) -> Response:
-        return json_answer([self._settings.datacenter])
+        return json_answer([self.settings.datacenter])
 
     async def _leader(self, query: Query) -> Response:
         """Never fail, because Spring reports its own service as down if this request does."""
         leader = None
-        if self._cluster.is_live and self._may_read_cluster:
+        if self.cluster.is_live and self._may_read_cluster:
             leader = await self._find_leader()
-        if leader is None and self._cluster.is_live:
-            leader = urlsplit(self._cluster.client.endpoint).netloc
+        if leader is None and self.cluster.is_live:
+            leader = urlsplit(self.cluster.client.endpoint).netloc
         return json_answer(leader or "")
 
     async def _find_leader(self) -> str | None:
         """Return the leader's address; empty without a leader, and None if the lookup fails."""
-        cluster = self._cluster.client.cluster
+        cluster = self.cluster.client.cluster
         try:
             async with asyncio.timeout(LEADER_SECONDS):
                 leader = (await cluster.status()).leader
@@ -209,7 +201,7 @@ class CatalogRoutes:
         return next((_address(m) for m in members if m.member == leader), "")
 
     async def _peers(self, query: Query) -> Response:
-        members = await self._cluster.client.cluster.members()
+        members = await self.cluster.client.cluster.members()
         return json_answer([_address(member) for member in members if not member.is_learner])
 
 
