@@ -32,7 +32,7 @@ def problems(**flags: str) -> list[str]:
 def test_defaults_are_valid() -> None:
     """Without any setting the member is on loopback, with etcd's defaults."""
     config = resolve({}, {})
-    assert config.validate() == []
+    assert rules.problems(config) == []
     assert config.listen_client_urls == config.advertise_client_urls == ("http://127.0.0.1:2379",)
     assert (config.heartbeat_interval_ms, config.election_timeout_ms) == (100, 1000)
     assert config.data_dir == "default.coordinator"

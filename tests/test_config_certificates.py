@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.config import Config, auth_rules
+from coordinator.config import Config, auth_rules, rules
 
 
 @pytest.mark.parametrize("setting", ["cert_file", "peer_key_file", "oidc_jwks_file"])
@@ -20,7 +20,7 @@ def test_a_file_in_a_closed_folder_is_reported(tmp_path, monkeypatch, setting):
 
     monkeypatch.setattr(os, "stat", stat)
     expected = f"--{setting.replace('_', '-')} {file}: permission denied; user {os.geteuid()} "
-    assert any(each.startswith(expected) for each in Config(**{setting: file}).validate())
+    assert any(each.startswith(expected) for each in rules.problems(Config(**{setting: file})))
 
 
 def test_a_port_that_requires_certificates_is_not_called_open():

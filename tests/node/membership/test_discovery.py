@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.config import Config, ConfigError, resolve
+from coordinator.config import Config, ConfigError, resolve, rules
 from coordinator.domains import apis
 from coordinator.net import lookups
 from coordinator.node.membership import discovery_client
@@ -270,7 +270,7 @@ async def test_an_invalid_address_is_refused_instead_of_retried(address: str, pa
 )
 def test_contradicting_discovery_flags_are_refused(flags: dict, text: str):
     """Discovery flags that contradict each other are refused by name."""
-    (problem,) = Config(**flags).validate()
+    (problem,) = rules.problems(Config(**flags))
     assert text in problem
 
 
