@@ -166,10 +166,18 @@ def translate(arguments: Sequence[str], environment: Mapping[str, str]) -> Trans
         ConfigError: A flag or a key of the file is unknown to etcd.
     """
     etcd_flags = read_arguments(arguments)
+    translation = Translation({}, [], [])
     path = etcd_flags.get("config-file") or environment.get("ETCD_CONFIG_FILE", "")
     if path:
         # As in etcd, a file replaces all other flags and the environment.
-        etcd_flags = _checked(read_file(path), path)
+        etcd_flags = read_file(path)
+        if unknown := [flag for flag in etcd_flags if not is_known(flag) or flag == "config-file"]:
+            raise ConfigError(
+                [f"--config-file {path}: {flag} is not a known setting" for flag in unknown]
+            )
+        translation.warnings.append(
+            "--config-file is given: other flags and the environment are ignored"
+        )
     else:
         given = {flag.removeprefix(EXPERIMENTAL) for flag in etcd_flags}
         for name, value in sorted(environment.items()):
@@ -177,11 +185,6 @@ def translate(arguments: Sequence[str], environment: Mapping[str, str]) -> Trans
             is_given = flag.removeprefix(EXPERIMENTAL) in given  # Possibly under its older name.
             if name.startswith("ETCD_") and value.strip() and is_known(flag) and not is_given:
                 etcd_flags[flag] = value.rstrip("\r\n")
-    translation = Translation({}, [], [])
-    if path:
-        translation.warnings.append(
-            "--config-file is given: other flags and the environment are ignored"
-        )
     _replace_own(etcd_flags)
     for flag, value in etcd_flags.items():
         bare_flag = flag.removeprefix(EXPERIMENTAL)
@@ -194,16 +197,6 @@ def translate(arguments: Sequence[str], environment: Mapping[str, str]) -> Trans
             translation.warnings.append(f"--{flag} is ignored: {reason}")
     _add_defaults(translation)
     return translation
-
-
-def _checked(flags: dict[str, str], path: str) -> dict[str, str]:
-    """Return the flags of a configuration file; raise `ConfigError` for unknown keys."""
-    unknown = [flag for flag in flags if not is_known(flag) or flag == "config-file"]
-    if unknown:
-        raise ConfigError(
-            [f"--config-file {path}: {flag} is not a known setting" for flag in unknown]
-        )
-    return flags
 
 
 def _replace_own(etcd_flags: dict[str, str]) -> None:

@@ -6,7 +6,6 @@ name of the program; a test parses them all.
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 FIRST: Final = """
@@ -210,7 +209,6 @@ version
 
 def of(program: str) -> list[str]:
     """Return the examples of a command, such as ``coordctl service``, and of its subcommands."""
-    name, _, command = program.partition(" ")
+    name, *command = program.split()
     lines = (EXAMPLES if command else FIRST).strip().splitlines()
-    begins = re.compile(rf"{re.escape(command)}(?=\s|$)" if command else "")
-    return [f"{name} {line}" for line in lines if begins.match(line)]
+    return [f"{name} {line}" for line in lines if line.split()[: len(command)] == command]

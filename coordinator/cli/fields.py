@@ -23,7 +23,6 @@ _ESCAPES = {
     "\f": "\\f",
     "\v": "\\v",
 }
-_EMPTY_HEAD = {"cluster_id": 0, "member_id": 0, "raft_term": 0}
 
 
 def quoted(value: bytes) -> str:
@@ -68,12 +67,12 @@ def lines(**values: object) -> list[str]:
 
 
 def head_lines(head: Mapping[str, int]) -> list[str]:
-    """Format the header of an answer."""
+    """Format the header of an answer; a field that it lacks is 0."""
     return lines(
-        ClusterID=head["cluster_id"],
-        MemberID=head["member_id"],
+        ClusterID=head.get("cluster_id", 0),
+        MemberID=head.get("member_id", 0),
         Revision=head.get("revision", 0),
-        RaftTerm=head["raft_term"],
+        RaftTerm=head.get("raft_term", 0),
     )
 
 
@@ -106,9 +105,8 @@ def response_lines(response: Response, head: Mapping[str, int]) -> list[str]:
             result += record_lines(kv, "Prev")
     else:
         result += lines(Succeeded=response.succeeded)
-        inner = {**_EMPTY_HEAD, "revision": head["revision"]}
         for part in response.responses:
-            result += response_lines(part, inner)
+            result += response_lines(part, {"revision": head["revision"]})
     return result
 
 

@@ -61,7 +61,7 @@ class Formatter(argparse.HelpFormatter):
         if not action.option_strings or default in (argparse.SUPPRESS, "0") or not default:
             return text
         if getattr(action.type, "__name__", "") == "seconds":
-            default = f"{default / 60:g}m" if default and default % 60 == 0 else f"{default:g}s"
+            default = f"{default / 60:g}m" if default % 60 == 0 else f"{default:g}s"
         elif not isinstance(default, str | int) or isinstance(default, bool):
             return text
         if str(default) in text:

@@ -11,6 +11,7 @@ import os
 import signal
 import sys
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from coordinator import __version__
@@ -227,8 +228,6 @@ def _run_agent(arguments: argparse.Namespace) -> int:
 
 
 def _migrate(data_dir: str) -> int:
-    from pathlib import Path
-
     from coordinator.storage.errors import StorageError
     from coordinator.storage.identity import DataDirectory
     from coordinator.storage.migrate import upgrade

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 
 VERBS = {
-    "create": ("host", "client", "days", "ca_days", "force"),
-    "client": ("client", "days", "force"),
+    "create": ("host", "client", "days", "ca_days"),
+    "client": ("client", "days"),
     "renew": ("host", "days"),
     "revoke": ("client",),
     "new-ca": ("ca_days",),
     "drop-ca": (),
 }
-"""The flags that each verb uses, besides ``--dir``."""
+"""The flags that each verb uses, besides ``--dir`` and ``--force``."""
 TAKE_NAMES = ("client", "revoke")
 NOT_CLIENTS = ("ca", "peer-ca", "server", "peer")
 EPILOG = (
@@ -73,9 +73,7 @@ def add(command_set: CommandSet) -> None:
         metavar="N",
         help="days until the CAs expire [3650]",
     )
-    parser.add_argument(
-        "--force", action="store_true", default=None, help="overwrite existing files"
-    )
+    parser.add_argument("--force", action="store_true", help="overwrite existing files")
 
 
 async def certs(context: Context) -> None:
@@ -98,7 +96,7 @@ async def certs(context: Context) -> None:
     given = {name: days for name, days in lifetimes.items() if days is not None}
     request = CertificateRequest(flags.host or (), clients or ["client"], **given)
     try:
-        files = _make(folder, verb, request, force=bool(flags.force))
+        files = _make(folder, verb, request, force=flags.force)
     except CannotMake as error:
         raise CommandError(str(error)) from error
     except (OSError, ValueError) as error:
@@ -110,7 +108,7 @@ async def certs(context: Context) -> None:
 def _refuse_unused_flags(context: Context, verb: str) -> None:
     """Refuse the names and lifetimes that a verb would not put into a certificate."""
     for name in VERBS["create"]:
-        if name not in (*VERBS[verb], "force") and getattr(context.flags, name) is not None:
+        if name not in VERBS[verb] and getattr(context.flags, name) is not None:
             users = ", ".join(other for other, used in VERBS.items() if name in used)
             flag = name.replace("_", "-")
             raise UsageError(f"--{flag} does not apply to certs {verb}, only to {users}")

@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Final
 from coordinator.cli import prompt, terminal
 from coordinator.cli.errors import CommandError
 from coordinator.cli.values import seconds
+from coordinator.storage import root_reset_files as files
 from coordinator_sdk.errors import InvalidRequest
 
 if TYPE_CHECKING:
     import argparse
-
-    from coordinator.storage.root_reset_files import ResetRequest
 
 POLL_SECONDS: Final = 0.05
 TIMEOUT_SECONDS: Final = 30.0
@@ -44,7 +43,6 @@ def run(arguments: argparse.Namespace) -> int:
         The exit status.
     """
     from coordinator.api.login.credentials import passwords
-    from coordinator.storage import root_reset_files as files
 
     folder = Path(arguments.data_dir)
     try:
@@ -70,8 +68,6 @@ def reset(folder: Path, password_hash: str, timeout: float, init_cluster: str = 
         CommandError: The member refused, or did not answer in time.
         OSError: The directory cannot be written.
     """
-    from coordinator.storage import root_reset_files as files
-
     deadline = time.monotonic() + timeout
     expires_ms = round((time.time() + timeout) * 1000)
     request = files.ResetRequest(
@@ -86,9 +82,7 @@ def reset(folder: Path, password_hash: str, timeout: float, init_cluster: str = 
         time.sleep(POLL_SECONDS)
 
 
-def _ask_member(folder: Path, request: ResetRequest, deadline: float, timeout: float) -> None:
-    from coordinator.storage import root_reset_files as files
-
+def _ask_member(folder: Path, request: files.ResetRequest, deadline: float, timeout: float) -> None:
     files.write_request(folder, request)
     try:
         while (result := files.take_result(folder, request.id)) is None:

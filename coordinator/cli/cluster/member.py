@@ -36,9 +36,7 @@ def add(command_set: CommandSet) -> None:
         "--learner",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help=(
-            "add the member as a learner, which does not vote until it is promoted (the default)"
-        ),
+        help="add the member as a learner, which does not vote until it is promoted (the default)",
     )
     parser.add_argument(
         "--promote", action="store_true", help="promote the member once it has caught up"
@@ -90,10 +88,7 @@ async def add_one(context: Context) -> None:
         members = [_json(member) for member in result.members]
         output.say_json({"header": head, "member": _json(new), "members": members})
         return
-    names = {
-        member.member: name if member.member == new.member else member.name
-        for member in result.members
-    }
+    names = {member.member: member.name for member in result.members} | {new.member: name}
     cluster = ",".join(
         f"{names[member.member]}={url}" for member in result.members for url in member.peer_urls
     )

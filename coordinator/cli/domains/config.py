@@ -250,8 +250,6 @@ async def remove(context: Context) -> None:
 
 
 def _confirm(context: Context, version: ConfigVersion) -> None:
-    who = (
-        f"on trial with {version.on_trial}" if version.trial is not None else ("for all instances")
-    )
+    who = f"on trial with {version.on_trial}" if version.trial is not None else "for all instances"
     line = f"config {version.name}: revision {version.revision}, {who}"
     output.answer(context, msgspec.to_builtins(version), line)

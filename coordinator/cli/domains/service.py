@@ -39,11 +39,11 @@ def add(command_set: CommandSet) -> None:
     listing.tabular(group.command("ls", ls, "[prefix]", "list the services"))
     summary = "list a service's instances, regardless of status"
     listing.tabular(group.command("show", show, "<name>", summary))
-    for name, run, summary in (
-        ("drain", drain, "stop sending traffic to an instance before it shuts down"),
-        ("maintenance", maintain, "temporarily stop sending traffic to an instance"),
+    for name, wanted, summary in (
+        ("drain", DRAINING, "stop sending traffic to an instance before it shuts down"),
+        ("maintenance", MAINTENANCE, "temporarily stop sending traffic to an instance"),
     ):
-        parser = group.command(name, run, "<name> <instance>", summary)
+        parser = group.command(name, partial(set_status, wanted), "<name> <instance>", summary)
         parser.add_argument("--reason", default="", help="reason to show with the status")
         parser.add_argument("--off", action="store_true", help="return the instance to service")
     group.command("deregister", deregister, "<name> <instance>", "remove an instance")
@@ -265,19 +265,10 @@ async def _drain_briefly(registration: Registration) -> None:
             await registration.drain()
 
 
-async def drain(context: Context) -> None:
-    """Stop new traffic to an instance before it shuts down."""
-    await _set_status(context, DRAINING)
-
-
-async def maintain(context: Context) -> None:
-    """Take an instance out of traffic for maintenance."""
-    if not (context.flags.reason or context.flags.off):
+async def set_status(wanted: str, context: Context) -> None:
+    """Take an instance out of traffic or, with ``--off``, return it to service."""
+    if wanted == MAINTENANCE and not (context.flags.reason or context.flags.off):
         raise UsageError("service maintenance needs --reason, which is shown with the status")
-    await _set_status(context, MAINTENANCE)
-
-
-async def _set_status(context: Context, wanted: str) -> None:
     name, instance = context.arguments(2, 2)
     wanted = PASSING if context.flags.off else wanted
     async with context.client() as client:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import wraps
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
@@ -39,6 +39,7 @@ def add(command_set: CommandSet) -> None:
         help="delete a topic after this long without a publish, e.g. 24h; 0 for never",
     )
     listing.tabular(group.command("rules", rules, "", "list retention rules by precedence"))
+    remove_rule = partial(remove, "retention rule", "delete_rule")
     group.command("rm-rule", remove_rule, "<pattern>", "delete a retention rule")
     publishing.add(group)
     summary = "print messages from matching topics as they arrive"
@@ -63,7 +64,8 @@ def add(command_set: CommandSet) -> None:
     last_parser.add_argument("--payload-only", action="store_true", help="print only payloads")
     messages.add_header_filter(last_parser)
     listing.tabular(group.command("ls", ls, "[pattern]", "list the topics that match a pattern"))
-    group.command("rm", remove, "<topic>", "delete a topic and its messages")
+    remove_topic = partial(remove, "topic", "delete")
+    group.command("rm", remove_topic, "<topic>", "delete a topic and its messages")
     signals.add(group)
 
 
@@ -100,16 +102,6 @@ async def create(context: Context) -> None:
         output.answer(context, result, f"topic {output.clean(topic)} {word}")
 
 
-async def remove(context: Context) -> None:
-    """Delete a topic."""
-    [topic] = context.arguments(1, 1)
-    async with context.client() as client:
-        result = await client.topics.delete(topic)
-    if not result.changed:
-        raise CommandError(f"topic {topic!r} does not exist")
-    output.answer(context, result, f"topic {output.clean(topic)} deleted")
-
-
 async def set_rule(context: Context) -> None:
     """Create a retention rule, or change the limits that are given."""
     [pattern] = context.arguments(1, 1)
@@ -119,14 +111,14 @@ async def set_rule(context: Context) -> None:
     output.answer(context, result, f"retention rule {output.clean(pattern)} {word}")
 
 
-async def remove_rule(context: Context) -> None:
-    """Delete a retention rule."""
-    [pattern] = context.arguments(1, 1)
+async def remove(noun: str, method: str, context: Context) -> None:
+    """Delete a topic or a retention rule, with the given method of `Topics`."""
+    [name] = context.arguments(1, 1)
     async with context.client() as client:
-        result = await client.topics.delete_rule(pattern)
+        result = await getattr(client.topics, method)(name)
     if not result.changed:
-        raise CommandError(f"retention rule {pattern!r} does not exist")
-    output.answer(context, result, f"retention rule {output.clean(pattern)} deleted")
+        raise CommandError(f"{noun} {name!r} does not exist")
+    output.answer(context, result, f"{noun} {output.clean(name)} deleted")
 
 
 async def rules(context: Context) -> None:

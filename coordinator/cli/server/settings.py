@@ -76,18 +76,14 @@ def log_config(arguments: argparse.Namespace, environment: Mapping[str, str]) ->
     Raises:
         ConfigError: The settings are invalid.
     """
-    flags: dict[str, str | None] = {}
-    variables: set[str] = set()
+    flags: dict[str, str] = {}
+    variables = {f"COORDINATOR_{name.upper()}{end}" for name in PASSWORDS for end in ("", "_FILE")}
     for flag, setting in setting_fields().items():
         if setting.metadata["group"] == LOG_GROUP:
-            flags[flag] = getattr(arguments, setting.name)
             variables.add("COORDINATOR_" + setting.name.upper())
-    for name in PASSWORDS:
-        variables |= {f"COORDINATOR_{name.upper()}", f"COORDINATOR_{name.upper()}_FILE"}
-    return resolve(
-        {flag: text for flag, text in flags.items() if text is not None},
-        {name: text for name, text in environment.items() if name in variables},
-    )
+            if (text := getattr(arguments, setting.name)) is not None:
+                flags[flag] = text
+    return resolve(flags, {name: text for name, text in environment.items() if name in variables})
 
 
 def _add(group: Any, flag: str, setting: Any) -> None:
