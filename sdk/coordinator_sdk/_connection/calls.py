@@ -17,7 +17,7 @@ from msgspec import Struct
 from ..errors import ClientError, CoordinatorError, NotApplied, PermissionDenied
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Coroutine, Iterator, Sequence
 
     from msgspec import Raw
 
@@ -268,6 +268,13 @@ def log_crash(task: asyncio.Task[Any]) -> None:
     """Log the crash of a task that nobody awaits; asyncio does so only once it is collected."""
     if not task.cancelled() and (crash := task.exception()) is not None:
         _log.error("the client's task %r has crashed", task.get_name(), exc_info=crash)
+
+
+def start_task(work: Coroutine[Any, Any, None], name: str | None = None) -> asyncio.Task[None]:
+    """Start a task that nobody awaits, and log it if it crashes."""
+    task = asyncio.create_task(work, name=name)
+    task.add_done_callback(log_crash)
+    return task
 
 
 @contextlib.contextmanager

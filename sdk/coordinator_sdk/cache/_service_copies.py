@@ -19,7 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from .._by_name.loans import SERVICES_MAX, Loan, LookupTimedOut
-from .._connection.calls import log_crash, note_failure
+from .._connection.calls import note_failure, start_task
 from .._connection.clock import now
 from ..errors import ClientClosed, CoordinatorError, PermissionDenied
 from ..protocol.services import ServiceDiscover, ServiceHistory
@@ -225,10 +225,9 @@ class ServiceCopies:
                 self._start_closing(key)
 
     def _start_closing(self, key: _Key) -> None:
-        task = asyncio.create_task(self._copies.pop(key).close())
+        task = start_task(self._copies.pop(key).close())
         self._closing.add(task)
         task.add_done_callback(self._closing.discard)
-        task.add_done_callback(log_crash)
 
     async def save(self, selection: Selection) -> None:
         """Write the unsaved changes of the copies in a borrower's folder."""

@@ -6,16 +6,16 @@ That keeps the cost per topic constant.
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from .._connection.calls import log_crash
+from .._connection.calls import start_task
 from ..errors import CoordinatorError
 from ..protocol import topics
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Awaitable, Callable, Collection
 
     from ._resume_point import ResumePoint
@@ -46,8 +46,7 @@ class Pruning:
 
     def start(self, list_topics: ListTopics) -> None:
         """Check the present positions, all of which the seen revision must cover."""
-        self._task = asyncio.create_task(self._prune(list_topics, dict(self._point.positions)))
-        self._task.add_done_callback(log_crash)
+        self._task = start_task(self._prune(list_topics, dict(self._point.positions)))
 
     async def _prune(self, list_topics: ListTopics, covered: dict[str, int]) -> None:
         try:
