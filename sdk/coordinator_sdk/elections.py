@@ -99,8 +99,7 @@ class Leadership(Replaceable):
             LeadershipLost: This term has ended.
             NotHeld: Never elected, or resigned.
         """
-        if not self.held:
-            self.check()
+        self.check()
         assert self._session is not None
         proclaimed = to_bytes(value, "value")
         request = ElectionProclaim(
