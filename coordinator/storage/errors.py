@@ -22,7 +22,7 @@ Imports nothing. The tree is ordered by what the caller has to do about it:
 from typing import Final
 
 SPACE_RETRY_SECONDS: Final = 1.0
-"""The default pause before retrying after a full disk."""
+"""The pause before retrying after a full disk."""
 
 REMEDY: Final = (
     "if a majority of the members is healthy, replace this one (`coordctl member remove`, then "

@@ -14,7 +14,6 @@ import os
 import sqlite3
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import chain
-from operator import itemgetter
 from pathlib import Path
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, Self
@@ -62,16 +61,13 @@ KEY: Final = 3
 VALUE: Final = 7
 """The positions of key and value in a `VersionRow`."""
 
-_key_of = itemgetter(KEY)
-_value_of = itemgetter(VALUE)
-
 VersionId = tuple[int, int]
 """(mod_revision, sub)"""
 
 RecordKey = int | str | bytes
 
-VERSION_ROW_BYTES: Final = 64
-"""Approximate memory of a version row, without its key and value."""
+RECORD_BYTES: Final = 64
+"""Approximate memory of a changed record, without its value."""
 VERSION_ID_BYTES: Final = 32
 """Approximate memory of the id of a version to delete."""
 
@@ -91,6 +87,7 @@ _SIZES: Final = text(
     "FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
 )
 
+_USING: Final = "using the state database"
 _IDS_PER_QUERY: Final = 400
 _SELECT_META: Final = schema.select_all(schema.meta)
 _SELECT_VERSIONS: Final = schema.select_all(schema.stored_versions)
@@ -124,25 +121,19 @@ class StateBatch:
         versions: Iterable[VersionRow] = (),
         drop_versions: Iterable[VersionId] = (),
         *,
-        version_bytes: int | None = None,
+        version_bytes: int = 0,
     ) -> None:
         """Make a batch, optionally with changes of versions.
 
         Args:
             versions: Rows to add.
             drop_versions: Rows to delete.
-            version_bytes: The approximate size of `versions`, if the caller already knows it.
+            version_bytes: The approximate size of `versions`, which counts towards `nbytes`.
         """
         self.versions = list(versions)
         self.drop_versions = list(drop_versions)
         self.tables: dict[str, dict[RecordKey, bytes | None]] = {}
         self.meta: dict[str, object] = {}
-        if version_bytes is None:
-            version_bytes = (
-                VERSION_ROW_BYTES * len(self.versions)
-                + sum(map(len, map(_key_of, self.versions)))
-                + sum(map(len, map(_value_of, self.versions)))
-            )
         self.nbytes = VERSION_ID_BYTES * len(self.drop_versions) + version_bytes
 
     def __bool__(self) -> bool:
@@ -152,7 +143,7 @@ class StateBatch:
     def put(self, table: str, key: RecordKey, data: bytes | None) -> None:
         """Set a record, or delete it with None. The last call for a key wins."""
         self.tables.setdefault(table, {})[key] = data
-        self.nbytes += VERSION_ROW_BYTES + (len(data) if data else 0)
+        self.nbytes += RECORD_BYTES + (len(data) if data else 0)
 
 
 class StateStore:
@@ -486,11 +477,9 @@ class StateStore:
         return wal_bytes(self.path)
 
     async def _maintain(self, script: str) -> None:
-        async with self._writing:
-            self._require_open()
-            with sqlite_errors(f"shrinking {self.path}"):
-                # Run as a script: a single statement without columns would stop after one page.
-                await (await driver_of(self._writer)).executescript(script)
+        async with self._lend_writer(f"shrinking {self.path}") as connection:
+            # Run as a script: a single statement without columns would stop after one page.
+            await (await driver_of(connection)).executescript(script)
 
     async def vacuum_into(self, target: str | os.PathLike[str]) -> None:
         """Write a compact copy of the database to an empty file, in portions.
@@ -534,7 +523,7 @@ class StateStore:
         try:
             connection = await self._connect()
             try:
-                with sqlite_errors("using the state database"):
+                with sqlite_errors(_USING):
                     yield connection
             finally:
                 await asyncio.shield(connection.close())
@@ -544,11 +533,11 @@ class StateStore:
                 self._is_idle.set()
 
     @asynccontextmanager
-    async def _lend_writer(self) -> AsyncIterator[AsyncConnection]:
+    async def _lend_writer(self, action: str = _USING) -> AsyncIterator[AsyncConnection]:
         """Lend the only connection that is certain to be open; writes wait meanwhile."""
         async with self._writing:
             self._require_open()
-            with sqlite_errors("using the state database"):
+            with sqlite_errors(action):
                 yield self._writer
 
     def _require_open(self) -> None:

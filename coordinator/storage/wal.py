@@ -66,21 +66,13 @@ class LogWriter:
     """
 
     def __init__(
-        self,
-        log: SegmentedLog,
-        *,
-        notify: Notify,
-        on_state: Callable[[LogState], None] | None = None,
-        space_retry_seconds: float = SPACE_RETRY_SECONDS,
-        on_sync: Callable[[float], None] | None = None,
+        self, log: SegmentedLog, *, notify: Notify, on_sync: Callable[[float], None] | None = None
     ) -> None:
         """Take ownership of an open log and start the threads; `open_log` has the arguments."""
         self._on_sync = on_sync
         self._syncs = SyncQueue(log)
         self._notify = notify
-        self._on_state = on_state
-        self._space_retry_seconds = space_retry_seconds
-        self._reported_state = LogState.OPEN
+        self._seen_state = LogState.OPEN
         self._truncated: set[str] = set()
         self._outstanding = 0
         self._slow_syncs = 0
@@ -223,8 +215,8 @@ class LogWriter:
         syncs = self._syncs
         while True:
             self._report(self._timed_turn())
-            if syncs.state is not self._reported_state:
-                self._report_state()
+            if syncs.state is not self._seen_state:
+                self._seen_state = syncs.state
                 self._wake_housekeeper.set()
             if not syncs.has_more:
                 break
@@ -246,8 +238,13 @@ class LogWriter:
             self._on_sync(seconds)
 
     def _report(self, outcome: BatchOutcome | None) -> None:
-        if outcome is not None:
-            self._run_in_caller(partial(self._deliver, outcome))
+        if outcome is None:
+            return
+        try:
+            self._notify(partial(self._deliver, outcome))
+        except RuntimeError as error:
+            # The caller's loop is closed. No result can be reported, so nothing may be written.
+            self._syncs.fail(StorageClosed(f"the owner of the log is gone: {error}"))
 
     def _deliver(self, outcome: BatchOutcome) -> None:
         """Run callbacks, in the caller's thread."""
@@ -255,18 +252,6 @@ class LogWriter:
         self._outstanding -= len(callbacks)
         for callback in callbacks:
             callback(error)
-
-    def _report_state(self) -> None:
-        self._reported_state = self._syncs.state
-        if self._on_state is not None:
-            self._run_in_caller(partial(self._on_state, self._reported_state))
-
-    def _run_in_caller(self, function: Callable[[], None]) -> None:
-        try:
-            self._notify(function)
-        except RuntimeError as error:
-            # The caller's loop is closed. No result can be reported, so nothing may be written.
-            self._syncs.fail(StorageClosed(f"the owner of the log is gone: {error}"))
 
     def _housekeep(self) -> None:
         """The thread that prepares segments and removes dropped ones."""
@@ -280,17 +265,17 @@ class LogWriter:
             is_newly_full = self.state is LogState.NO_SPACE and timeout_seconds is None
             if is_newly_full:
                 # The writer has just hit the full disk, so an immediate retry is pointless.
-                timeout_seconds = self._space_retry_seconds
+                timeout_seconds = SPACE_RETRY_SECONDS
                 continue
             try:
                 syncs.log.remove_dropped()
                 syncs.log.prepare_spare(self._pace_spare)
             except DiskFull:
-                timeout_seconds = self._space_retry_seconds
+                timeout_seconds = SPACE_RETRY_SECONDS
                 self._queue.put(partial(syncs.set_space, has_space=False))
             except StorageError as error:
                 if isinstance(error.__cause__, FileNotFoundError):
-                    timeout_seconds = self._space_retry_seconds  # The directory may be moved back.
+                    timeout_seconds = SPACE_RETRY_SECONDS  # The directory may be moved back.
                 else:
                     self._queue.put(partial(syncs.fail, error))
             else:
@@ -311,10 +296,8 @@ def open_log(
     directory: str | os.PathLike[str],
     *,
     notify: Notify,
-    on_state: Callable[[LogState], None] | None = None,
     segment_bytes: int = SEGMENT_BYTES,
     first_segment_bytes: int = FIRST_SEGMENT_BYTES,
-    space_retry_seconds: float = SPACE_RETRY_SECONDS,
     files: Files | None = None,
     on_sync: Callable[[float], None] | None = None,
 ) -> tuple[LogWriter, LogContents]:
@@ -326,10 +309,8 @@ def open_log(
         directory: Where the segments are; its parent must exist.
         notify: Runs a function in the caller's thread, as `loop.call_soon_threadsafe` does. The
             writer thread calls it once per sync, with the function that runs the callbacks.
-        on_state: Called in the caller's thread with every new `LogWriter.state`.
         segment_bytes: Size of new segments.
         first_segment_bytes: Size of the first segment of a new log.
-        space_retry_seconds: The pause before retrying after a full disk.
         files: The disk; the real one by default.
         on_sync: Called with the seconds that writing and syncing a record took, by the thread that
             did it; never by two threads at once.
@@ -349,11 +330,4 @@ def open_log(
         segment_bytes=segment_bytes,
         first_segment_bytes=first_segment_bytes,
     )
-    writer = LogWriter(
-        log,
-        notify=notify,
-        on_state=on_state,
-        space_retry_seconds=space_retry_seconds,
-        on_sync=on_sync,
-    )
-    return writer, contents
+    return LogWriter(log, notify=notify, on_sync=on_sync), contents

@@ -33,7 +33,9 @@ from coordinator.storage.state import (
 )
 
 PENDING_BYTES: Final = 64 << 20
+"""The backlog from which `WriteBehind.is_full` is true."""
 FLUSH_BYTES: Final = 1 << 20
+"""The backlog from which changes are written before the interval is over."""
 ROWS_FREED_PER_TURN: Final = 5000
 """Written rows that are freed in one turn of the event loop."""
 
@@ -50,9 +52,6 @@ class WriteBehind:
         on_error: Callable[[StorageError], None],
         flush_interval_seconds: float,
         on_space: Callable[[bool], None] | None = None,
-        pending_bytes: int = PENDING_BYTES,
-        flush_bytes: int = FLUSH_BYTES,
-        space_retry_seconds: float = SPACE_RETRY_SECONDS,
     ) -> None:
         """Make the queue for an open database; `start` starts the task.
 
@@ -61,17 +60,11 @@ class WriteBehind:
             on_error: Called once, when the database has failed for good.
             flush_interval_seconds: How long changes accumulate before they are written together.
             on_space: Called with False when the disk is full, and True when it has space again.
-            pending_bytes: The backlog from which `is_full` is true.
-            flush_bytes: The backlog from which changes are written before the interval is over.
-            space_retry_seconds: The pause before retrying after a full disk.
         """
         self._store = store
         self._on_error = on_error
         self._on_space = on_space
-        self._pending_bytes = pending_bytes
-        self._flush_bytes = flush_bytes
         self._flush_interval_seconds = flush_interval_seconds
-        self._space_retry_seconds = space_retry_seconds
         self._pending = _MergedBatches()
         self._writing = _MergedBatches()
         self._added = 0  # Batches added so far.
@@ -88,7 +81,7 @@ class WriteBehind:
     @property
     def is_full(self) -> bool:
         """Whether the backlog is so large that nothing more should be proposed for now."""
-        return self.pending_bytes >= self._pending_bytes
+        return self.pending_bytes >= PENDING_BYTES
 
     @property
     def pending_bytes(self) -> int:
@@ -125,7 +118,7 @@ class WriteBehind:
             return
         self._pending.add(batch)
         self._has_work.set()
-        if self._pending.batch.nbytes >= self._flush_bytes:
+        if self._pending.batch.nbytes >= FLUSH_BYTES:
             self._is_urgent.set()
 
     async def flush(self, *, waits_for_space: bool = True) -> None:
@@ -171,7 +164,7 @@ class WriteBehind:
 
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
         """Return the values of versions, including unwritten ones; None for deleted versions."""
-        waiting = [self._find(pair) for pair in ids]
+        waiting = [self._pending.find(pair) or self._writing.find(pair) for pair in ids]
         missing = [pair for pair, row in zip(ids, waiting, strict=True) if row is None]
         if not missing:
             return [row[VALUE] for row in waiting if row is not None]
@@ -202,17 +195,13 @@ class WriteBehind:
         waiting = self._in_range(first, last)
         first_waiting = waiting[0][0] if waiting else last
         rows = await self._store.fetch_revisions(first, first_waiting, limit)
-        older = [row for row in rows if row[0] < first_waiting]
         if not waiting:
             return rows
-        if older:
+        if older := [row for row in rows if row[0] < first_waiting]:
             return older
         merged = {row[:2]: row for row in rows}
         merged.update((row[:2], row) for row in waiting)
         return whole_revisions([merged[pair] for pair in sorted(merged)], limit)
-
-    def _find(self, pair: VersionId) -> VersionRow | None:
-        return self._pending.find(pair) or self._writing.find(pair)
 
     def _in_range(self, first: int, last: int) -> list[VersionRow]:
         return [
@@ -226,7 +215,7 @@ class WriteBehind:
         """Write the accumulated changes, until the queue is closed or the database fails."""
         while not self._is_closing or self._pending:
             await self._has_work.wait()
-            await self._wait(self._is_urgent, self._flush_interval_seconds)
+            await self._pause(self._flush_interval_seconds)
             self._has_work.clear()
             self._is_urgent.clear()
             added = self._added
@@ -258,7 +247,7 @@ class WriteBehind:
                 if self._is_closing:
                     return False
                 self._is_urgent.clear()
-                await self._wait(self._is_urgent, self._space_retry_seconds)
+                await self._pause(SPACE_RETRY_SECONDS)
         if self._disk_full is not None:
             await self._report_disk_full(None)
         self._writing = _MergedBatches()
@@ -276,10 +265,10 @@ class WriteBehind:
         if self._on_space is not None:
             self._on_space(error is None)
 
-    async def _wait(self, event: asyncio.Event, seconds: float) -> None:
+    async def _pause(self, seconds: float) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await event.wait()
+                await self._is_urgent.wait()
 
     async def _fail(self, error: StorageError) -> None:
         await self._end(error)

@@ -8,6 +8,7 @@ import pytest
 from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.node.faults.serving import Cause
 from coordinator.node.faults.stall import STATE_WRITE_MS_MAX
+from coordinator.storage import write_behind
 from coordinator.storage.state import StateBatch
 from coordinator.wire.raft import Message, MessageType, Snapshot, SnapshotMetadata, encode_message
 from tests.replica.cores import core_of
@@ -42,7 +43,7 @@ class HungDatabase(LivenessRun):
             assert node.state_write_pending_ms > STATE_WRITE_MS_MAX
             assert causes == []
             self.load.failover_ends = self.loop.now + seconds
-            with patch.object(queue, "_pending_bytes", 1):
+            with patch.object(write_behind, "PENDING_BYTES", 1):
                 await self._watch(seconds + 2)
         assert causes == [(Cause.STATE_DATABASE, False, False)]
         repaired.set()

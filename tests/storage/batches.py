@@ -3,7 +3,7 @@
 from typing import Any
 
 from coordinator.storage.errors import StateDamaged
-from coordinator.storage.state import StateBatch, StateStore, VersionRow
+from coordinator.storage.state import KEY, RECORD_BYTES, VALUE, StateBatch, StateStore, VersionRow
 from coordinator.storage.write_behind import WriteBehind
 
 
@@ -12,7 +12,8 @@ def row(revision: int, sub: int = 0, *, key: bytes = b"k", size: int = 8) -> Ver
 
 
 def batch(index: int, *rows: VersionRow, **facts: Any) -> StateBatch:
-    batch = StateBatch(rows)
+    size = sum(RECORD_BYTES + len(each[KEY]) + len(each[VALUE]) for each in rows)
+    batch = StateBatch(rows, version_bytes=size)
     batch.meta.update(facts, applied_index=index)
     return batch
 

@@ -3,14 +3,17 @@
 import os
 import queue
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
+from coordinator.storage import wal
 from coordinator.storage.errors import StorageError
 from coordinator.storage.files import DiskFiles
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
-from coordinator.storage.sync_queue import BatchCallback, LogState
+from coordinator.storage.sync_queue import BatchCallback, BatchOutcome, LogState
 from coordinator.storage.wal import LogWriter, open_log
 from coordinator.wire.raft import Entry
 from tests.storage.memory import MemoryFiles, MemoryLog, open_memory_log
@@ -51,6 +54,19 @@ class LogBench:
         return self.open()
 
 
+class ObservedWriter(LogWriter):
+    """Also reports every new state, in the caller's thread."""
+
+    def __init__(self, on_state: Callable[[LogState], None], *args: Any, **options: Any) -> None:
+        self._on_state = on_state
+        super().__init__(*args, **options)
+
+    def _report(self, outcome: BatchOutcome | None) -> None:
+        super()._report(outcome)
+        if self.state is not self._seen_state:
+            self._notify(partial(self._on_state, self.state))
+
+
 class DiskLogBench(LogBench):
     def __init__(self, directory: Path, files: DiskFiles | None = None) -> None:
         self.directory = directory
@@ -60,13 +76,10 @@ class DiskLogBench(LogBench):
 
     def open(self, **options: Any) -> LogContents:
         options = {"segment_bytes": SEGMENT_BYTES, "first_segment_bytes": SEGMENT_BYTES} | options
-        self.log, self.contents = open_log(
-            self.directory,
-            notify=self.calls.put,
-            on_state=self.states.append,
-            files=self.files,
-            **options,
-        )
+        with patch.object(wal, "LogWriter", partial(ObservedWriter, self.states.append)):
+            self.log, self.contents = open_log(
+                self.directory, notify=self.calls.put, files=self.files, **options
+            )
         return self.contents
 
     def settle(self) -> None:

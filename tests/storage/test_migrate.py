@@ -168,6 +168,7 @@ def scripts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     shutil.copytree(migrate.migrations_directory(), folder)
     monkeypatch.setattr(migrate, "migrations_directory", lambda: folder)
     monkeypatch.setattr(migrate, "SCHEMA_REVISIONS", (*SCHEMA_REVISIONS, "next"))
+    monkeypatch.setattr(migrate, "SCHEMA_HEAD", "next")
     return folder
 
 
@@ -186,7 +187,7 @@ def test_old_database_is_migrated(tmp_path: Path, scripts: Path):
     migrate.upgrade(path)
     execute(path, "INSERT INTO users VALUES ('root', x'01')")
     add_script(scripts, "op.execute('CREATE TABLE more (id INTEGER)')")
-    migrate.upgrade(path, "next")
+    migrate.upgrade(path)
     assert "more" in tables(path)
     assert migrate.schema_revision(path) == "next"
     with closing(sqlite3.connect(path)) as connection:
@@ -204,7 +205,7 @@ def test_failing_migration_changes_nothing(tmp_path: Path, scripts: Path):
         "op.execute('NONSENSE')",
     )
     with pytest.raises(StateDamaged, match="NONSENSE"):
-        migrate.upgrade(path, "next")
+        migrate.upgrade(path)
     assert tables(path) == before
     assert migrate.schema_revision(path) == SCHEMA_HEAD
 
@@ -214,7 +215,7 @@ async def test_migration_runs_beside_a_running_loop(tmp_path: Path, scripts: Pat
     path = tmp_path / "state.db"
     await asyncio.to_thread(migrate.upgrade, path)
     add_script(scripts, "op.execute('CREATE TABLE more (id INTEGER)')")
-    await asyncio.to_thread(migrate.upgrade, path, "next")
+    await asyncio.to_thread(migrate.upgrade, path)
     assert "more" in tables(path)
 
 

@@ -28,9 +28,10 @@ def disk() -> FaultyDisk:
 
 
 @pytest.fixture
-def bench(tmp_path: Path, disk: FaultyDisk):
+def bench(tmp_path: Path, disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 3600)
     bench = DiskLogBench(tmp_path / "log", disk)
-    bench.open(space_retry_seconds=3600)
+    bench.open()
     yield bench
     bench.log.close()
 
@@ -159,10 +160,11 @@ def fill(bench: DiskLogBench, disk: FaultyDisk, outcomes: list[Any]) -> int:
     return index
 
 
-def test_full_disk_is_waited_for(tmp_path: Path, disk: FaultyDisk):
+def test_full_disk_is_waited_for(tmp_path: Path, disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch):
     """A disk without room for another segment holds batches back, until there is room again."""
     bench = DiskLogBench(tmp_path / "log", disk)
-    bench.open(space_retry_seconds=0.001)
+    monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 0.001)
+    bench.open()
     outcomes: list[Any] = []
     index = fill(bench, disk, outcomes)
     bench.run_until(lambda: bench.states == [LogState.NO_SPACE])
@@ -187,10 +189,13 @@ def test_exempt_batch_is_written_on_a_full_disk(bench: DiskLogBench, disk: Fault
     assert bench.log.state is LogState.NO_SPACE
 
 
-def test_free_space_is_noticed_automatically(tmp_path: Path, disk: FaultyDisk):
+def test_free_space_is_noticed_automatically(
+    tmp_path: Path, disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch
+):
     """Without being asked, the log notices that a disk has room again."""
     bench = DiskLogBench(tmp_path / "log", disk)
-    bench.open(space_retry_seconds=0.001)
+    monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 0.001)
+    bench.open()
     outcomes: list[Any] = []
     index = fill(bench, disk, outcomes)
     bench.log.submit(batch(index, index), outcomes.append)
@@ -418,13 +423,12 @@ def test_failure_in_the_callers_thread_is_reported_by_callback(
 
 
 def test_full_disk_in_the_callers_thread_is_waited_for(
-    bench: DiskLogBench, disk: FaultyDisk, clock: Clock
+    bench: DiskLogBench, disk: FaultyDisk, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ):
     """A batch refused for lack of space in the caller's thread waits like any other."""
     outcomes: list[Any] = []
     index = ready(bench)
-    assert isinstance(bench.log, wal.LogWriter)
-    bench.log._space_retry_seconds = 0.001
+    monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 0.001)
     disk.faults["write"] = errno.ENOSPC
     assert not bench.write_now(batch(index, index), outcomes.append)
     bench.run_until(lambda: bench.states == [LogState.NO_SPACE])

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from coordinator.storage import write_behind
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError, StorageFailed
 from coordinator.storage.state import StateBatch, StateStore, VersionRow
 from coordinator.storage.write_behind import ROWS_FREED_PER_TURN, WriteBehind
@@ -37,9 +38,14 @@ class Reports:
         self.space: list[bool] = []
 
 
+@pytest.fixture(autouse=True)
+def retry_only_on_demand(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(write_behind, "SPACE_RETRY_SECONDS", 3600.0)
+
+
 def queue_of(store: Any, **options: Any) -> tuple[WriteBehind, Reports]:
     reports = Reports()
-    options = {"flush_interval_seconds": 0.0, "space_retry_seconds": 3600.0} | options
+    options = {"flush_interval_seconds": 0.0} | options
     queue = WriteBehind(
         store, on_error=reports.errors.append, on_space=reports.space.append, **options
     )
@@ -139,10 +145,11 @@ async def test_versions_compacted_while_queued_are_never_written(gated):
     assert second.drop_versions == [(2, 0)]
 
 
-async def test_queue_reports_when_it_is_full(gated):
+async def test_queue_reports_when_it_is_full(gated, monkeypatch: pytest.MonkeyPatch):
     """The queue is full from its limit on, and has room again once it has been written."""
     store = GatedStore()
-    queue, _ = queue_of(store, pending_bytes=1000)
+    monkeypatch.setattr(write_behind, "PENDING_BYTES", 1000)
+    queue, _ = queue_of(store)
     assert not queue.is_full
     queue.add(batch(1, row(2, size=400)))
     await store.started.get()
@@ -157,10 +164,11 @@ async def test_queue_reports_when_it_is_full(gated):
     await queue.close()
 
 
-async def test_queue_above_its_threshold_is_written_at_once():
+async def test_queue_above_its_threshold_is_written_at_once(monkeypatch: pytest.MonkeyPatch):
     """Above its threshold the queue is written at once, whatever the interval."""
     store = GatedStore()
-    queue, _ = queue_of(store, flush_interval_seconds=3600.0, flush_bytes=500)
+    monkeypatch.setattr(write_behind, "FLUSH_BYTES", 500)
+    queue, _ = queue_of(store, flush_interval_seconds=3600.0)
     queue.add(batch(1, row(2, size=800)))
     await store.started.get()
     store.gate.put_nowait(None)
