@@ -52,11 +52,10 @@ async def _give_up_damaged_history(path: Path) -> None:
 
     Only the live records stay readable, and loading verifies those by their digest.
     """
-    store = await StateStore.open(path)
-    try:
-        await store.verify_versions()
-        return
-    except VersionDamaged:
+    async with await StateStore.open(path) as store:
+        with suppress(VersionDamaged):
+            await store.verify_versions()
+            return
         await store.verify()  # The write below must not hide damaged metadata.
         _log.warning("a stored version is damaged, so only the newest state can be salvaged")
         counters = msgspec.msgpack.decode((await store.load_meta())["keyspace"], type=KeyspaceMeta)
@@ -64,8 +63,6 @@ async def _give_up_damaged_history(path: Path) -> None:
         batch = StateBatch()
         batch.meta["keyspace"] = msgspec.msgpack.encode(counters)
         await store.write(batch)
-    finally:
-        await store.close()
     await asyncio.to_thread(checksums.discard, path)
 
 

@@ -75,7 +75,6 @@ class SnapshotSender:
             such member.
         last_index: Returns the last index of this member's log.
         on_damage: Called when a transfer has failed because this member's history is damaged.
-        sending_max: How many to stream at a time.
     """
 
     def __init__(
@@ -86,14 +85,13 @@ class SnapshotSender:
         match_of: Callable[[int], int | None],
         last_index: Callable[[], int],
         on_damage: Callable[[], None] = lambda: None,
-        sending_max: int = SENDING_MAX,
     ) -> None:
         self._network = network
         self._persistence = persistence
         self._match_of = match_of
         self._last_index = last_index
         self._on_damage = on_damage
-        self._slots = asyncio.Semaphore(sending_max)
+        self._slots = asyncio.Semaphore(SENDING_MAX)
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._failures: dict[int, int] = {}
         self._longer_timeouts: dict[int, float] = {}

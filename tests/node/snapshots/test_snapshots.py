@@ -162,7 +162,7 @@ async def test_a_second_snapshot_replaces_the_first(source: Target):
 async def test_snapshots_in_flight_are_limited(source: Target):
     """No more than the limit are streamed at once; the others follow."""
     network = Network()
-    sender = sender_of(source, network, sending_max=2)
+    sender = sender_of(source, network)
     done = [asyncio.get_running_loop().create_future() for _ in range(4)]
     for member, future in enumerate(done):
         network.hold(member)

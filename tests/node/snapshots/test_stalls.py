@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import msgspec
 import pytest
@@ -12,6 +12,7 @@ from coordinator.net.peers.connection import PeerConnection, PeerConnections
 from coordinator.net.peers.frames import PREAMBLE, Kind, SnapshotHead, encode
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.snapshot_in import IncomingSnapshots
+from coordinator.node.snapshots import transfer
 from coordinator.node.snapshots.transfer import LOAD_BYTES, PROGRESS_SECONDS, SnapshotSender
 from coordinator.wire.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from tests.net.peers.member import Sink
@@ -44,9 +45,10 @@ class Leader:
         self.open_reads = self.attempts = 0
         self.pins: set[int] = set()
         both: Any = self
-        self.sender = SnapshotSender(
-            both, both, match_of=lambda member: None, last_index=lambda: 1, sending_max=1
-        )
+        with patch.object(transfer, "SENDING_MAX", 1):
+            self.sender = SnapshotSender(
+                both, both, match_of=lambda member: None, last_index=lambda: 1
+            )
 
     def pin(self, member: int, index: int) -> None:
         self.pins.add(member)
