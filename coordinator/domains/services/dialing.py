@@ -9,10 +9,8 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from http.client import responses
-from ipaddress import ip_address
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
@@ -21,7 +19,7 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.exceptions import ProtocolError
 
-from coordinator.domains.services.networks import Networks, unmapped
+from coordinator.domains.services.networks import Networks, is_ip, unmapped
 from coordinator.domains.services.probing import REASON_CHARACTERS
 from coordinator.net import lookups
 from coordinator.net.probing import (
@@ -42,21 +40,16 @@ OUTPUT_SECONDS: Final = 0.25
 SERVING: Final = b"\x08\x01"
 """The beginning of a `grpc.health.v1.HealthCheckResponse` whose status is SERVING."""
 
-Resolve = Callable[[str, int], Awaitable[list[str]]]
-"""Returns the addresses of a name."""
-
 
 class Dialer:
     """Probes instances.
 
     Args:
         networks: The networks that probes may dial.
-        resolve: Returns the addresses of a name; by default, the system's resolver.
     """
 
-    def __init__(self, networks: Networks, resolve: Resolve | None = None) -> None:
+    def __init__(self, networks: Networks) -> None:
         self._networks = networks
-        self._resolve = resolve or _system_addresses
         self._contexts: dict[bool, ssl.SSLContext] = {}
         """The TLS contexts, by whether they verify certificates."""
 
@@ -94,7 +87,7 @@ class Dialer:
             self._contexts[options.verify] = await asyncio.to_thread(tls_context, options.verify)
         tls = self._contexts[options.verify] if options.tls else None
         name = options.server_name or instance.address
-        addresses = await self._addresses(instance)
+        addresses = await _addresses(instance)
         for number, address in enumerate(map(unmapped, addresses), 1):
             try:
                 if refusal := self._networks.refusal(address):
@@ -105,15 +98,11 @@ class Dialer:
                     raise
         raise OSError(f"{instance.address} does not resolve to an IP address")
 
-    async def _addresses(self, instance: Instance) -> list[str]:
-        try:
-            return [str(ip_address(instance.address))]
-        except ValueError:
-            return await self._resolve(instance.address, instance.port)
 
-
-async def _system_addresses(name: str, port: int) -> list[str]:
-    return [address for address, _ in await lookups.resolve(name, port)]
+async def _addresses(instance: Instance) -> list[str]:
+    if is_ip(instance.address):
+        return [instance.address]
+    return [address for address, _ in await lookups.resolve(instance.address, instance.port)]
 
 
 async def _probe_http(

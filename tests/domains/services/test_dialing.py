@@ -8,9 +8,11 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
+from coordinator.domains.services import dialing
 from coordinator.domains.services.dialing import Dialer
 from coordinator.domains.services.networks import Networks
 from coordinator_sdk.protocol.services import Instance, Probe, ProbeOptions
@@ -61,11 +63,12 @@ async def ask(
 ) -> str:
     """Ask an instance; its name leads to the addresses that were found."""
 
-    async def resolve(name: str, port: int) -> list[str]:
-        return list(found)
+    async def resolve(name: str, port: int) -> list[tuple[str, int]]:
+        return [(each, port) for each in found]
 
     instance = Instance("default", "legacy", "i", 1, address, port, probe=Probe(kind, target))
-    return await Dialer(Networks([ALLOWED]), resolve).ask(instance)
+    with patch.object(dialing, "lookups", Mock(resolve=resolve)):
+        return await Dialer(Networks([ALLOWED])).ask(instance)
 
 
 async def test_an_http_probe_requests_its_path() -> None:
@@ -133,7 +136,7 @@ async def test_an_unresolvable_name_fails_the_probe() -> None:
 
 
 async def test_the_system_resolver_is_the_default() -> None:
-    """Without an injected resolver, names are resolved by this machine."""
+    """Names are resolved by this machine."""
     async with site() as legacy:
         instance = Instance("d", "s", "i", 1, "localhost", legacy.port, probe=Probe("tcp"))
         assert await Dialer(Networks([ALLOWED])).ask(instance) == ""

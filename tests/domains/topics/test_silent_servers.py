@@ -49,7 +49,6 @@ class Member:
             Mock(present=lambda: self.others, ask=self._forward),
             now=lambda: self.now,
             call_later=self._call_later,
-            draw=lambda: next(self._numbers),
         )
         self._caller = Mock()
 

@@ -8,7 +8,6 @@ Signals go to all members; a request goes to one after the other, until one take
 from __future__ import annotations
 
 import asyncio
-import secrets
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -75,12 +74,7 @@ class Exchange:
         self._lost_by_listeners = 0
         """Signals lost by the listeners of namespaces that have none any more."""
         self.requests = Requests(
-            node.member_id,
-            self._servers.get,
-            self,
-            now=loop.time,
-            call_later=loop.call_later,
-            draw=partial(secrets.randbits, 63),
+            node.member_id, self._servers.get, self, now=loop.time, call_later=loop.call_later
         )
         self._relay.receivers[model.DOMAIN] = self
         for member in self._cluster.reachable_members():
@@ -100,16 +94,13 @@ class Exchange:
         """Return this member's servers in a namespace."""
         servers = self._servers.get(namespace)
         if servers is None:
-            on_idle = partial(self._forget_servers, namespace)
+            on_idle = partial(self._servers.pop, namespace)
             servers = Servers(self._loop.time, self._loop.call_later, self._abandoned, on_idle)
             self._servers[namespace] = servers
         return servers
 
     def _forget_listeners(self, namespace: str) -> None:
         self._lost_by_listeners += self._listeners.pop(namespace).lost
-
-    def _forget_servers(self, namespace: str) -> None:
-        del self._servers[namespace]
 
     def signal(self, request: SignalSend) -> None:
         """Deliver a signal to all its listeners, at every member."""

@@ -11,6 +11,7 @@ after 30 s without access to the log. Requests whose callers have timed out are 
 
 from __future__ import annotations
 
+import secrets
 from asyncio import TimerHandle
 from collections import Counter
 from dataclasses import dataclass, field
@@ -102,7 +103,6 @@ class Requests:
         others: Reaches the other members.
         now: The event loop's clock.
         call_later: The event loop's timers.
-        draw: Returns a random number that can't be guessed.
 
     Attributes:
         outcomes: The number of ended requests, by outcome.
@@ -116,7 +116,6 @@ class Requests:
         *,
         now: Callable[[], float],
         call_later: Callable[..., TimerHandle],
-        draw: Callable[[], int],
     ) -> None:
         self.outcomes: Counter[str] = Counter()
         self._own = own
@@ -124,7 +123,6 @@ class Requests:
         self._others = others
         self._now = now
         self._call_later = call_later
-        self._draw = draw
         self._open: dict[int, _OpenRequest] = {}
         self._bytes = 0
         self._bytes_of: Counter[str] = Counter()
@@ -153,7 +151,8 @@ class Requests:
                 "too many of your requests are waiting for replies",
                 limit="open_requests_per_caller",
             )
-        number, seconds = self._draw(), request.timeout_ms / 1000
+        number = secrets.randbits(63)  # It must not be guessable.
+        seconds = request.timeout_ms / 1000
         timer = self._call_later(seconds, self._time_out, number)
         self._open[number] = _OpenRequest(caller, request, size, self._now() + seconds, timer)
         self._bytes += size
