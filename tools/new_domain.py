@@ -23,7 +23,6 @@ TEMPLATES = ROOT / "tools" / "domain"
 WHAT = "what they are for"
 
 SYNC_CLASS = '''\
-@documented_like(_widgets.Widgets)
 class Widgets(SyncWrapper[_widgets.Widgets], covers=_widgets.Widgets):
     """See `coordinator_sdk.widgets.Widgets`."""
 
@@ -100,7 +99,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     "sdk/coordinator_sdk/sync.py": (
         (r"^from \. import topics .*\n", "from . import widgets as _widgets\n"),
         (r'^    "Used",\n', '    "Widgets",\n'),
-        (r"^(?=@documented_like\(_cluster\.Cluster\))", SYNC_CLASS),
+        (r"^(?=class Cluster\()", SYNC_CLASS),
         (r"^    discovery = .*\n", SYNC_ATTRIBUTE),
     ),
     "tests/sdk/every_call/asynchronous.py": (
