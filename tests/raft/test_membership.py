@@ -110,6 +110,22 @@ def test_a_learner_with_the_longest_log_learns_of_its_promotion_from_a_poll():
     assert group.leaders == [2]
 
 
+@pytest.mark.parametrize("informed", [(1,), (1, 2), (1, 3)])
+def test_two_voters_outlive_their_leader_once_another_member_knows_of_a_promotion(informed):
+    group = Group(2, learners=1, elects=False)
+    for id in (1, 2, 3):
+        group.members[id] = Member(id, (1, 2), (3,), stored=[change_entry(2, 2, ADD, 3)], term=2)
+    for id in informed:
+        group[id].log.commit(2)
+    group.down = {1}
+    group.tick(3 * TIMEOUT)
+    assert bool(group.leaders) == (informed != (1,))
+    group.down = set()
+    group.tick(3 * TIMEOUT)
+    assert len(group.leaders) == 1
+    assert all(group[id].core.configuration.voters == (1, 2, 3) for id in (1, 2, 3))
+
+
 @pytest.mark.parametrize(
     ("term", "index", "log_term", "committed"), [(4, 3, 2, 3), (4, 3, 1, 1), (5, 3, 2, 1)]
 )
