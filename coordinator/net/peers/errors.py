@@ -18,15 +18,7 @@ class PeerUnreachable(TransportError):
 
 
 class PeerRefused(TransportError):
-    """The other member answered and refused.
-
-    Attributes:
-        reason: The reason that the other member gave.
-    """
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
+    """The other member answered and refused; the message is its reason."""
 
 
 class CannotListenForPeers(TransportError):

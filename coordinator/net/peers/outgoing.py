@@ -188,9 +188,7 @@ class OutgoingLink:
             self._nudged.clear()
             try:
                 connection = await self.dialler.connect(Purpose.LINK)
-            except PeerRefused as refused:
-                self._report_refusal(refused.reason)
-            except Misconfigured as error:
+            except (PeerRefused, Misconfigured) as error:
                 self._report_refusal(str(error))
             except PeerUnreachable as unreachable:
                 level = logging.DEBUG
