@@ -3,13 +3,10 @@
   import type { Snippet } from "svelte";
 
   import { count } from "../lib/format";
-  import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
+  import { holdersOf, type Grant, type Holder, type Kind, type Waiter } from "../lib/grants";
   import { holderName, ownerNote } from "../lib/holders";
-  import { records } from "../lib/systemkey";
-  import { cluster } from "../state/cluster.svelte";
   import { dialog } from "../state/dialog.svelte";
-  import { href, place } from "../state/place.svelte";
-  import { resource } from "../state/resource.svelte";
+  import { href } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
   import Card from "./Card.svelte";
   import HandOver from "./HandOver.svelte";
@@ -31,38 +28,13 @@
   let { kind, grant, details, loss }: Props = $props();
 
   const HOLDERS_SHOWN = 20;
-  // The list has only the number of waiters; the queue is fetched here.
-  const hasMore = $derived(grant.waiting > 0 || !!grant.shared?.taken);
-  const detail = resource({
-    key: () => [grant.name, grant.waiting, grant.holder?.token, grant.shared?.taken],
-    ask: async (revision) => {
-      if (!hasMore) return grant;
-      const request = { namespace: place.namespace, name: grant.name, revision };
-      return kind.grantOf((await cluster.client.call(`${kind.domain}.get`, request)) as Info);
-    },
-    scopes: () =>
-      (hasMore ? ["waiter", "blocked", ...(grant.shared ? ["holder"] : [])] : []).map((part) =>
-        records(place.namespace, kind.domain, part, grant.name),
-      ),
-  });
-  const queue = $derived(detail.value?.queue ?? []);
-  // What the holders themselves wait for is returned only with the queue.
-  const seen = $derived(detail.value?.holder);
-  const holders = $derived(
-    grant.holder
-      ? [seen?.ticket === grant.holder.ticket ? seen : grant.holder]
-      : (detail.value?.shared?.holders ?? []),
-  );
+  const holders = $derived(holdersOf(grant));
   const mayEnd = $derived(session.mayChange(kind.permission, grant.name));
-  const next = $derived(queue[0] ?? grant.queue[0]);
-
-  function revoke(holder: H): void {
-    dialog.open(Revoke<Info, H>, { kind, grant, holder, next, loss });
-  }
+  const next = $derived(grant.queue[0]);
 </script>
 
 <Card>
-  <Queue {kind} {grant} {queue}>
+  <Queue {kind} {grant}>
     <div class="holders stack">
       {#each holders.slice(0, HOLDERS_SHOWN) as holder (holder.ticket)}
         <div class="one">
@@ -126,7 +98,7 @@
 
 {#snippet end(holder: H)}
   {#if mayEnd}
-    <button type="button" class="danger" onclick={() => revoke(holder)}>
+    <button type="button" class="danger" onclick={() => dialog.open(Revoke<Info, H>, { kind, grant, holder, next, loss })}>
       {kind.verb.split(" ")[0]}…
     </button>
   {/if}

@@ -34,12 +34,10 @@
         throw error;
       }
     },
-    scopes: () =>
-      ["holder", "waiter"].map((part) => records(place.namespace, kind.domain, part, name)),
+    // The `blocked` records say what the holders themselves wait for.
+    scopes: () => ["holder", "waiter", "blocked"].map((part) => records(place.namespace, kind.domain, part, name)),
   });
-  const holders = $derived(
-    [answer.value?.holder, ...(answer.value?.shared?.holders ?? [])].map((holder) => holder?.token).join(),
-  );
+  const holders = $derived(holdersOf(answer.value).map(({ token }) => token).join());
   hideReleasedLocks((lock) =>
     kind.domain === "locks" && lock === name && answer.value !== undefined ? holdersOf(answer.value) : undefined,
   );

@@ -2,7 +2,7 @@
 <script lang="ts" generics="Info, H extends Holder">
   import type { Snippet } from "svelte";
 
-  import type { Grant, Holder, Kind, Waiter } from "../lib/grants";
+  import type { Grant, Holder, Kind } from "../lib/grants";
   import { count } from "../lib/format";
   import { holderName, ownerNote } from "../lib/holders";
   import { problemsOf } from "./problems";
@@ -11,15 +11,15 @@
   interface Props {
     kind: Kind<Info, H>;
     grant: Grant<H>;
-    queue: Waiter[];
     /** The holder. */
     children: Snippet;
   }
 
-  let { kind, grant, queue, children }: Props = $props();
+  let { kind, grant, children }: Props = $props();
 
   const STEP = 11;
   let limit = $state(STEP);
+  const { queue } = $derived(grant);
   const left = $derived(Math.max(grant.waiting, queue.length) - Math.min(limit, queue.length));
 </script>
 
