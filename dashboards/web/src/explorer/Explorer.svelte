@@ -2,26 +2,31 @@
 <script lang="ts">
   import type { RapiDocElement } from "rapidoc";
 
-  import { loginHeader } from "../lib/login";
+  import { logIn, loginHeader, logOut } from "../lib/login";
   import { Attempt } from "../state/attempt.svelte";
-  import { look, nextTheme } from "../state/theme.svelte";
-  import { identity } from "./identity.svelte";
+  import { isDark, look, nextTheme } from "../state/theme.svelte";
 
   let user = $state("");
   let password = $state("");
   const attempt = new Attempt();
-  const isDark = $derived(look.version >= 0 && isDarkNow());
+  /** The user that this page is logged in as, and whether authentication is on. */
+  let identity = $state<{ user: string; enabled: boolean }>();
 
-  void identity.refresh();
+  void refresh();
 
-  function isDarkNow(): boolean {
-    if (look.theme !== "system") return look.theme === "dark";
-    return matchMedia("(prefers-color-scheme: dark)").matches;
+  async function refresh(): Promise<void> {
+    const answer = await fetch("/v1/auth/whoami", { headers: loginHeader() }).catch(() => undefined);
+    if (!answer) return;
+    // An invalid token is refused.
+    const current = answer.ok ? await answer.json() : { user: "", enabled: true };
+    // The page may show responses that the next user must not see.
+    if (identity?.user && current.user !== identity.user) location.reload();
+    identity = current;
   }
 
   async function submit(event: SubmitEvent): Promise<void> {
     event.preventDefault();
-    await attempt.run(() => identity.login(user, password));
+    await attempt.run(() => logIn([location.origin], user, password).then(refresh));
     password = "";
   }
 
@@ -37,7 +42,11 @@
   }
 </script>
 
-<header>
+<!-- The login may have been made, or have ended, in another tab. -->
+<svelte:document onvisibilitychange={() => document.hidden || refresh()} />
+<svelte:window onstorage={refresh} />
+
+<header class="row">
   <a class="brand" href="/">
     <svg viewBox="0 0 32 32" width="22" height="22" aria-hidden="true">
       <path d="M16 5 27 16 16 27 5 16Z" fill="none" stroke="currentColor" stroke-width="2.5" />
@@ -48,12 +57,12 @@
   <span class="dim">HTTP API</span>
   <a href="/manual/">Manual</a>
   <div class="who" role="status">
-    {#if identity.user}
+    {#if identity?.user}
       Requests are sent as <strong>{identity.user}</strong>
       {#if attempt.problem}<span class="bad" role="alert">The logout failed: {attempt.problem}</span>{/if}
-      <button type="button" onclick={() => attempt.run(() => identity.logout())}>Log out</button>
-    {:else if identity.isOn}
-      <form onsubmit={submit} aria-label="Log in">
+      <button type="button" onclick={() => attempt.run(() => logOut([location.origin]).then(refresh))}>Log out</button>
+    {:else if identity?.enabled}
+      <form class="row" onsubmit={submit} aria-label="Log in">
         {#if attempt.problem}<span class="bad" role="alert">{attempt.problem}</span>{/if}
         <input aria-label="User" placeholder="User" autocomplete="username" autocapitalize="none" required bind:value={user} />
         <input
@@ -66,7 +75,7 @@
         />
         <button type="submit" disabled={attempt.isBusy}>Log in</button>
       </form>
-    {:else if identity.isKnown}
+    {:else if identity}
       <span class="dim">Authentication is disabled, so no login is needed.</span>
     {/if}
   </div>
@@ -79,7 +88,7 @@
     {@attach complete}
     spec-url="/openapi.json"
     render-style="focused"
-    color-scheme={isDark ? "dark" : "light"}
+    color-scheme={isDark() ? "dark" : "light"}
     show-header="false"
     nav-item-spacing="compact"
     nav-item-overflow="wrap"
@@ -95,9 +104,6 @@
 
 <style>
   header {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
     gap: 8px 16px;
     min-height: 52px;
     padding: 8px 24px;
@@ -115,9 +121,6 @@
   }
 
   form {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
     gap: 8px;
   }
 

@@ -114,12 +114,9 @@ export function rangeBelow(prefix: Uint8Array): Required<KeyRange> {
 
 /** The smallest key after all keys with a prefix: the end of its range. */
 export function prefixEnd(prefix: Uint8Array): Uint8Array {
-  const end = prefix.slice();
-  for (let at = end.length - 1; at >= 0; at--) {
-    if (end[at]! < 255) {
-      end[at]!++;
-      return end.subarray(0, at + 1);
-    }
-  }
-  return Uint8Array.of(0);
+  const last = prefix.findLastIndex((byte) => byte < 255);
+  if (last < 0) return Uint8Array.of(0);
+  const end = prefix.slice(0, last + 1);
+  end[last]!++;
+  return end;
 }

@@ -11,9 +11,7 @@ export function plural(value: number, word: string, words?: string): string {
 }
 
 /** Compare names in natural order: m2 before m10. */
-export function inOrder(a: string, b: string): number {
-  return a.localeCompare(b, "en", { numeric: true });
-}
+export const inOrder = new Intl.Collator("en", { numeric: true }).compare;
 
 /** A duration in at most two units. */
 export function span(ms: number): string {

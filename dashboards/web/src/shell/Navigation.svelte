@@ -124,7 +124,6 @@
 
   button.group {
     display: flex;
-    align-items: center;
     justify-content: space-between;
     width: 100%;
     border: 0;

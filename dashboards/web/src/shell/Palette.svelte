@@ -214,7 +214,6 @@
 
   li[aria-selected="true"] {
     background: var(--accent-weak);
-    color: var(--fg);
   }
 
   p {

@@ -54,16 +54,16 @@
   {#if cluster.isSilent && cluster.heardAt}
     <span class="dim small detail" title={cluster.reason}>last update {span(ticking.now - cluster.heardAt)} ago</span>
   {/if}
-  <dl>
+  <dl class="row">
     {#if cluster.hello}
-      <div class="wide"><dt class="dim">member</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
+      <div class="row wide"><dt class="dim">member</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
     {/if}
-    <div>
+    <div class="row">
       <dt class="dim">revision</dt>
       <dd class="mono" data-fact="revision">{cluster.revision}</dd>
     </div>
     {#if cluster.sample}
-      <div class="wide">
+      <div class="row wide">
         <dt class="dim">{logSystem(cluster.sample) ? "active" : "leader"}</dt>
         <dd class="name" data-fact="leader">
           {cluster.hasLeader ? cluster.memberName(cluster.sample.leader) : "none"}
@@ -113,10 +113,7 @@
     font-size: 18px;
   }
 
-  dl,
-  dl div {
-    display: flex;
-    flex-wrap: wrap;
+  dl {
     gap: 2px 18px;
   }
 

@@ -1,5 +1,7 @@
 <!-- The history slider, which the History button opens, and the banner shown at a past revision. -->
 <script lang="ts">
+  import { on } from "svelte/events";
+
   import { cluster } from "../state/cluster.svelte";
   import type { Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
@@ -50,17 +52,13 @@
     }, 80);
   }
 
-  $effect(() => {
-    addEventListener("step", step);
-    return () => removeEventListener("step", step);
-  });
+  $effect(() => on(window, "step", step));
 
   function step(event: Event): void {
     if (panel.isLiveOnly) return;
     const direction = (event as CustomEvent<number>).detail;
-    const from = moved || place.rev || head;
-    if (!place.marks.length) return slide(from + direction);
-    const ahead = place.marks.filter((mark) => (mark - from) * direction > 0);
+    if (!place.marks.length) return slide(shown + direction);
+    const ahead = place.marks.filter((mark) => (mark - shown) * direction > 0);
     if (ahead.length) slide(direction < 0 ? Math.max(...ahead) : Math.min(...ahead));
     else if (direction > 0) slide(head);
   }
@@ -152,7 +150,6 @@
 
   .scale {
     position: relative;
-    display: block;
     flex: 1 1 160px;
   }
 
@@ -170,7 +167,6 @@
 
   .slider {
     display: block;
-    width: 100%;
     margin: 0;
     min-height: 24px;
     padding: 0;

@@ -26,7 +26,8 @@ class Keyboard {
       return;
     }
     const isPlain = !event.metaKey && !event.ctrlKey && !event.altKey;
-    if (!this.hasSingleKeys || !isPlain || isTyping(event.target)) return;
+    const isTyping = event.target instanceof HTMLElement && event.target.closest(TYPED_IN);
+    if (!this.hasSingleKeys || !isPlain || isTyping) return;
     // Not `open`: a dialog gets its close event a moment after closing, and a key may come in between.
     if (document.querySelector("dialog[open]")) return;
     if (Date.now() - this.#leadAt < PAIR_MS) {
@@ -38,19 +39,15 @@ class Keyboard {
       }
     } else if (event.key === "g") this.#leadAt = Date.now();
     else if (event.key === "?") this.open = "sheet";
-    else if (event.key === "/") focus(event, "[data-filter]");
+    else if (event.key === "/") focusFilter(event);
     else if (event.key === "[" || event.key === "]") {
       dispatchEvent(new CustomEvent("step", { detail: event.key === "[" ? -1 : 1 }));
     }
   };
 }
 
-function isTyping(target: EventTarget | null): boolean {
-  return target instanceof HTMLElement && Boolean(target.closest(TYPED_IN));
-}
-
-function focus(event: Event, selector: string): void {
-  const element = document.querySelector<HTMLElement>(selector);
+function focusFilter(event: Event): void {
+  const element = document.querySelector<HTMLElement>("[data-filter]");
   if (!element) return;
   event.preventDefault();
   element.focus();

@@ -1,23 +1,26 @@
 /** The color theme: light, dark, or the system's. */
 
+import { MediaQuery } from "svelte/reactivity";
+
 export type Theme = "system" | "light" | "dark";
 
 const KEY = "theme";
 const NEXT: Record<Theme, Theme> = { system: "light", light: "dark", dark: "system" };
 
-/** `version` counts theme changes, so that canvases can repaint. */
-export const look = $state({ theme: storedTheme(), version: 0 });
+const prefersDark = new MediaQuery("prefers-color-scheme: dark");
+export const look = $state({ theme: storedTheme() });
 
 function storedTheme(): Theme {
   const text = localStorage.getItem(KEY);
   return text === "light" || text === "dark" ? text : "system";
 }
 
+export function isDark(): boolean {
+  return look.theme === "system" ? prefersDark.current : look.theme === "dark";
+}
+
 export function applyTheme(): void {
-  const root = document.documentElement;
-  if (look.theme === "system") delete root.dataset["theme"];
-  else root.dataset["theme"] = look.theme;
-  look.version++;
+  document.documentElement.dataset["theme"] = look.theme;
 }
 
 export function nextTheme(): void {
@@ -25,5 +28,3 @@ export function nextTheme(): void {
   localStorage.setItem(KEY, look.theme);
   applyTheme();
 }
-
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => look.version++);

@@ -5,6 +5,7 @@
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import List from "./List.svelte";
+  import RevisionButton from "./RevisionButton.svelte";
   import type { Column } from "./table";
 
   interface Props {
@@ -47,16 +48,7 @@
   </span>
 {/snippet}
 {#snippet revision(line: BlameLine)}
-  {#if domain === "auth"}
-    {line.revision}
-  {:else}
-    <button
-      type="button"
-      class="quiet small"
-      title="View the dashboard at this revision"
-      onclick={() => place.travel(line.revision)}>{line.revision}</button
-    >
-  {/if}
+  {#if domain === "auth"}{line.revision}{:else}<RevisionButton revision={line.revision} />{/if}
 {/snippet}
 
 <List
@@ -70,11 +62,3 @@
   isPartial={changes.value?.more ?? false}
   step={5}
 />
-
-<style>
-  button {
-    min-height: 24px;
-    padding: 0;
-    color: var(--accent);
-  }
-</style>

@@ -4,7 +4,7 @@
   import uPlot from "uplot";
   import "uplot/dist/uPlot.min.css";
 
-  import { look } from "../state/theme.svelte";
+  import { isDark } from "../state/theme.svelte";
   import { bareClock, zone } from "../state/times.svelte";
 
   interface Props {
@@ -108,12 +108,12 @@
 </script>
 
 <figure>
-  <figcaption class="legend small dim">
+  <figcaption class="legend row small dim">
     {#each names as name, at (name)}
       <span><i style:color="var(--series-{at + 1})" style:border-top-style={BORDERS[at]} aria-hidden="true"></i>{name}</span>
     {/each}
   </figcaption>
-  {#key `${look.version} ${zone.isUtc}`}
+  {#key `${isDark()} ${zone.isUtc}`}
     <div class="plot" role="img" aria-label={label} data-points={data[0]?.length ?? 0} bind:clientWidth={width} {@attach paint}></div>
   {/key}
 </figure>

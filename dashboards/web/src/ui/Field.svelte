@@ -3,11 +3,13 @@
   import type { Snippet } from "svelte";
   import type { HTMLInputAttributes } from "svelte/elements";
 
-  type Props = Omit<HTMLInputAttributes, "value"> & { value: string | number; children: Snippet };
+  /** With `rows`, the field is a text area. */
+  type Props = Omit<HTMLInputAttributes, "value"> & { value: string | number; rows?: number; children: Snippet };
 
-  let { value = $bindable(), children, ...attributes }: Props = $props();
+  let { value = $bindable(), rows, children, ...attributes }: Props = $props();
   const uid = $props.id();
 </script>
 
 <label for={uid}>{@render children()}</label>
-<input id={uid} autocomplete="off" spellcheck="false" {...attributes} bind:value />
+{#if rows}<textarea id={uid} class="mono" {rows} spellcheck="false" bind:value></textarea>
+{:else}<input id={uid} autocomplete="off" spellcheck="false" {...attributes} bind:value />{/if}

@@ -89,7 +89,7 @@
           {#if isCompact}
             <button
               type="button"
-              class="quiet small"
+              class="quiet small link"
               aria-expanded={isFull}
               onclick={() => expanded.delete(key) || expanded.add(key)}>{isFull ? "Less" : "More"}</button
             >
@@ -208,9 +208,6 @@
   .tools button {
     justify-content: center;
     width: 42px;
-    min-height: 24px;
-    padding: 0;
-    color: var(--accent);
   }
 
   @media (max-width: 640px) {

@@ -4,11 +4,11 @@
 
   import { span } from "../lib/format";
   import { holderName, ownerNote } from "../lib/holders";
-  import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
   import { day, moment } from "../state/times.svelte";
   import List from "./List.svelte";
+  import RevisionButton from "./RevisionButton.svelte";
   import type { Column } from "./table";
 
   interface Props {
@@ -64,12 +64,7 @@
 </script>
 
 {#snippet started({ since_ms, token }: PastGrant)}
-  <button
-    type="button"
-    class="quiet small"
-    title="View the dashboard as of {moment(since_ms)}"
-    onclick={() => place.travel(token)}>{day(since_ms)}</button
-  >
+  <RevisionButton revision={token} title="View the dashboard as of {moment(since_ms)}">{day(since_ms)}</RevisionButton>
 {/snippet}
 
 <div data-fact="history">
@@ -91,9 +86,7 @@
 </div>
 
 <style>
-  .quiet {
+  div :global(.link) {
     min-height: 20px;
-    padding: 0;
-    color: var(--accent);
   }
 </style>

@@ -20,20 +20,17 @@
   });
 </script>
 
-<header>
+<header class="row between">
   <div class="words">
     <h1 class:mono={isName} tabindex="-1" bind:this={heading}>{title}</h1>
     {#if summary}<p class="dim">{@render summary()}</p>{/if}
   </div>
-  {#if actions}<div class="row">{@render actions()}</div>{/if}
+  {#if actions}<div class="actions row">{@render actions()}</div>{/if}
 </header>
 
 <style>
   header {
-    display: flex;
-    flex-wrap: wrap;
     align-items: flex-start;
-    justify-content: space-between;
     gap: 8px 16px;
   }
 
@@ -55,11 +52,11 @@
   }
 
   @media (max-width: 640px) {
-    .row {
+    .actions {
       flex: 1 1 100%;
     }
 
-    .row > :global(input) {
+    .actions > :global(input) {
       flex: 1 1 120px;
       min-width: 0;
     }

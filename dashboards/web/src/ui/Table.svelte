@@ -42,8 +42,7 @@
   const parameter = $derived(`sort-${noun.replaceAll(" ", "-")}`);
   const moreParameter = $derived(`more-${noun.replaceAll(" ", "-")}`);
   const extraRows = $derived(Math.max(0, Number(place.filters.get(moreParameter)) || 0));
-  const orderText = $derived(place.filters.get(parameter) ?? "");
-  const order = $derived(parseOrder(columns, orderText));
+  const order = $derived(parseOrder(columns, place.filters.get(parameter) ?? ""));
   const ordered = $derived.by(() => {
     if (order) return sorted(items, order);
     if (!problems) return items;
@@ -127,7 +126,7 @@
               class:labeled={column.keepsLabel}
               data-label={column.isTitleHidden ? "" : column.title}
             >
-              <div class:first={at === 0}>
+              <div class={at === 0 ? "first row" : undefined}>
                 {#if at === 0 && href}
                   <a href={href(item)}>{@render content(column, item)}</a>
                 {:else}
@@ -223,14 +222,7 @@
   }
 
   .first {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
     gap: 2px 8px;
-  }
-
-  .numeric .first {
-    justify-content: flex-end;
   }
 
   .first a {
@@ -318,10 +310,6 @@
     content: attr(data-label);
     color: var(--fg-2);
     font-size: 12px;
-  }
-
-  .stacked .numeric .first {
-    justify-content: flex-start;
   }
 
   .dense tbody tr {

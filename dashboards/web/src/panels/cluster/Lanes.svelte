@@ -57,20 +57,13 @@
         {:else if !reached}
           <span class="bad small">
             <span aria-hidden="true">✕</span>
-            {standing.heard_ms < 0
-              ? standing.member.is_started
-                ? "unreachable"
-                : "not started yet"
-              : `last seen ${span(standing.heard_ms)} ago`}
+            {#if standing.heard_ms >= 0}last seen {span(standing.heard_ms)} ago
+            {:else}{standing.member.is_started ? "unreachable" : "not started yet"}{/if}
           </span>
+        {:else if standing.member.is_learner}
+          <span class="dim small">learner</span>
         {:else}
-          <span class="dim small">
-            {standing.member.is_learner
-              ? "learner"
-              : status?.role.endsWith("candidate")
-                ? "candidate"
-                : status?.role}
-          </span>
+          <span class="dim small">{status?.role.endsWith("candidate") ? "candidate" : status?.role}</span>
         {/if}
       </span>
       <span role="cell" class="lane">
@@ -79,17 +72,9 @@
             applied {status.applied_index}, committed {status.commit_index}, appended {status.index}
             of {last}
           </span>
-          <i
-            class="applied"
-            class:slow={lag > LAG_ENTRIES}
-            style:width={part(0, status.applied_index)}
-          ></i><i
-            class="committed"
-            style:width={part(status.applied_index, status.commit_index)}
-          ></i><i
-            class="appended"
-            style:width={part(Math.max(status.applied_index, status.commit_index), status.index)}
-          ></i>
+          <i class="applied" class:slow={lag > LAG_ENTRIES} style:width={part(0, status.applied_index)}></i>
+          <i class="committed" style:width={part(status.applied_index, status.commit_index)}></i>
+          <i class="appended" style:width={part(Math.max(status.applied_index, status.commit_index), status.index)}></i>
         {/if}
       </span>
       <span role="cell" class="number">{status ? count(status.commit_index) : "–"}</span>
@@ -104,7 +89,7 @@
     </div>
   {/each}
 </div>
-<p class="legend small dim" aria-hidden="true">
+<p class="legend row small dim" aria-hidden="true">
   <span><i class="applied"></i>applied</span>
   <span><i class="committed"></i>committed</span>
   <span><i class="appended"></i>appended, not committed</span>

@@ -3,10 +3,10 @@
   import { encoded, encodeText } from "../../lib/bytes";
   import { CHANGE, type Archived } from "../../lib/config";
   import { cluster } from "../../state/cluster.svelte";
-  import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import { moment } from "../../state/times.svelte";
   import Loaded from "../../ui/Loaded.svelte";
+  import RevisionButton from "../../ui/RevisionButton.svelte";
   import Since from "../../ui/Since.svelte";
 
   let { key, archive }: { key: string; archive: Archived[] } = $props();
@@ -35,12 +35,7 @@
         {@const copy = copies.get(revision)}
         <li class="small">
           {#if line}
-            <button
-              type="button"
-              class="quiet small mono"
-              title="View the dashboard at this revision"
-              onclick={() => place.travel(revision)}>{revision}</button
-            >
+            <RevisionButton {revision} class="quiet small mono" />
             by {line.actor || line.cause || line.origin || "an unknown client"}
             {#if line.clock_ms}
               <span class="dim" title={moment(line.clock_ms)}><Since ms={line.clock_ms} /> ago</span>

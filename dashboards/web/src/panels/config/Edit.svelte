@@ -9,7 +9,6 @@
   import Field from "../../ui/Field.svelte";
 
   let { base, close }: { base: ConfigDocument; close: () => void } = $props();
-  const uid = $props.id();
 
   // svelte-ignore state_referenced_locally -- the form starts with the current value
   let typed = $state(base.value);
@@ -28,7 +27,6 @@
     All instances will get this version. It will be saved only if the document is still at revision {base.revision}.
   </p>
   {#if base.trial}<p class="small warn">Saving ends the trial on {base.triedBy}.</p>{/if}
-  <label for="{uid}-value">Value (a JSON object)</label>
-  <textarea id="{uid}-value" class="mono" rows="12" spellcheck="false" bind:value={typed}></textarea>
+  <Field rows={12} bind:value={typed}>Value (a JSON object)</Field>
   <Field maxlength={200} bind:value={reason}>Reason (optional, shown in the history)</Field>
 </Confirm>

@@ -6,7 +6,6 @@
   import { write } from "./write";
 
   let { begin, close }: { begin: string; close: () => void } = $props();
-  const uid = $props.id();
 
   // svelte-ignore state_referenced_locally -- a suggestion to begin with
   let name = $state(begin);
@@ -23,7 +22,6 @@
   {close}
 >
   <Field class="mono" bind:value={name}>Key</Field>
-  <label for="{uid}-value">Value</label>
-  <textarea id="{uid}-value" class="mono" rows="6" spellcheck="false" bind:value></textarea>
+  <Field rows={6} bind:value>Value</Field>
   <p class="small dim">The key will be created only if it does not already exist.</p>
 </Confirm>

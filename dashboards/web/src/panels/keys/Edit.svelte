@@ -6,6 +6,7 @@
   import type { Confirmed } from "../../lib/destructive";
   import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
+  import Field from "../../ui/Field.svelte";
   import { write } from "./write";
 
   interface Props {
@@ -19,7 +20,6 @@
   }
 
   let { key, name, base, restored, close }: Props = $props();
-  const uid = $props.id();
 
   // svelte-ignore state_referenced_locally
   const begin = restored === null ? bytesOf(base, "value") : fromBase64(restored);
@@ -60,6 +60,5 @@
   {#if lineEndings.size > 1}
     <p class="small warn" data-fact="line-endings">This value has mixed line endings. Editing it converts all of them to LF.</p>
   {/if}
-  <label for="{uid}-value">{isText ? "Value" : "Value (hexadecimal)"}</label>
-  <textarea id="{uid}-value" class="mono" rows="10" spellcheck="false" bind:value={typed}></textarea>
+  <Field rows={10} bind:value={typed}>{isText ? "Value" : "Value (hexadecimal)"}</Field>
 </Confirm>

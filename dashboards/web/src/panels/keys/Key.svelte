@@ -1,14 +1,14 @@
 <!-- One key: its value, its changes and their authors, and editing with conflict detection. -->
 <script lang="ts">
+  import { NO_ID } from "coordinator-sdk/connection";
   import type { KeyValue } from "coordinator-sdk/protocol";
 
   import { bytesOf, encoded, fromBase64, shown, type Bytes } from "../../lib/bytes";
   import { nameOf } from "../../lib/config";
   import { count, plural } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { dialog } from "../../state/dialog.svelte";
   import { href, place } from "../../state/place.svelte";
-  import { resource } from "../../state/resource.svelte";
+  import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
@@ -21,15 +21,10 @@
 
   let { key }: { key: Bytes } = $props();
 
-  const NO_LEASE = "0000000000000000";
   const name = $derived(shown(fromBase64(key)));
-  const answer = resource<KeyValue | null>({
-    key: () => key,
-    ask: (revision) =>
-      cluster.client.call("kv.range", { ...encoded({ key }), revision }).then((answer) => answer.kvs[0] ?? null),
-    scopes: () => [encoded({ key })],
-  });
-  const bytes = $derived(bytesOf(answer.value, "value"));
+  const answer = read("kv.range", () => encoded({ key }), { scopes: () => [encoded({ key })] });
+  const kv = $derived(answer.value?.kvs[0]);
+  const bytes = $derived(bytesOf(kv, "value"));
   let wished = $state<View | "">("");
   const view = $derived(wished || bestView(bytes));
   /** The revision whose value is compared with the one that is shown; 0 for none. */
@@ -37,7 +32,7 @@
   const mayWrite = $derived(session.mayWrite(key));
 
   function edit(restored: Bytes | null): void {
-    dialog.open(Edit, { key, name, base: answer.value ?? null, restored });
+    dialog.open(Edit, { key, name, base: kv ?? null, restored });
   }
 
   function confirmDeletion({ mod_revision }: KeyValue): void {
@@ -63,36 +58,34 @@
       </fieldset>
     {/snippet}
     <Loaded of={answer}>
-      {#snippet children(kv)}
-        {#if kv}
-          {#if compared && compared !== kv.mod_revision}
-            <Diff {key} from={compared} to={kv} {view} close={() => (compared = 0)} />
-          {:else}
-            <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-            <pre class="pre" data-fact="value" tabindex="0" aria-label="Value">{render(bytes, view)}</pre>
-          {/if}
-          <p class="facts small dim">
-            {plural(bytes.length, "byte")} · version {count(kv.version)} · created at revision
-            <span class="mono">{kv.create_revision}</span>, modified at
-            <span class="mono" data-fact="mod-revision">{kv.mod_revision}</span> ·
-            {#if kv.lease === NO_LEASE}no lease{:else}
-              lease <a class="name" href={href("sessions", [kv.lease])}>{kv.lease}</a>
-            {/if}
-          </p>
-          {#if mayWrite}
-            <div class="row">
-              <button type="button" onclick={() => edit(null)}>Edit…</button>
-              <button type="button" class="danger" onclick={() => confirmDeletion(kv)}>Delete…</button>
-            </div>
-          {/if}
+      {#if kv}
+        {#if compared && compared !== kv.mod_revision}
+          <Diff {key} from={compared} to={kv} {view} close={() => (compared = 0)} />
         {:else}
-          <p data-fact="missing">
-            <span class="warn" aria-hidden="true">✕</span>
-            This key {place.isPast ? `did not exist at revision ${place.rev}` : "does not exist"}. Any earlier
-            values are listed in its history.
-          </p>
+          <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
+          <pre class="pre" data-fact="value" tabindex="0" aria-label="Value">{render(bytes, view)}</pre>
         {/if}
-      {/snippet}
+        <p class="facts small dim">
+          {plural(bytes.length, "byte")} · version {count(kv.version)} · created at revision
+          <span class="mono">{kv.create_revision}</span>, modified at
+          <span class="mono" data-fact="mod-revision">{kv.mod_revision}</span> ·
+          {#if kv.lease === NO_ID}no lease{:else}
+            lease <a class="name" href={href("sessions", [kv.lease])}>{kv.lease}</a>
+          {/if}
+        </p>
+        {#if mayWrite}
+          <div class="row">
+            <button type="button" onclick={() => edit(null)}>Edit…</button>
+            <button type="button" class="danger" onclick={() => confirmDeletion(kv)}>Delete…</button>
+          </div>
+        {/if}
+      {:else}
+        <p data-fact="missing">
+          <span class="warn" aria-hidden="true">✕</span>
+          This key {place.isPast ? `did not exist at revision ${place.rev}` : "does not exist"}. Any earlier
+          values are listed in its history.
+        </p>
+      {/if}
     </Loaded>
   </Card>
   <Card title="History">
@@ -100,7 +93,7 @@
     <History
       {key}
       {mayWrite}
-      shown={answer.value?.mod_revision ?? 0}
+      shown={kv?.mod_revision ?? 0}
       {compared}
       compare={(revision) => (compared = revision)}
       restore={edit}

@@ -83,7 +83,6 @@
 
 <style>
   .folder {
-    justify-content: flex-start;
     width: 100%;
     min-height: 28px;
     padding: 0 4px;

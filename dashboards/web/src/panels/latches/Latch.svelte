@@ -1,19 +1,39 @@
-<!-- One latch: its state and its arrivals. -->
+<!-- One latch: its state, the parties that have arrived, and the missing ones if it names them. -->
 <script lang="ts">
-  import type { LatchInfo } from "coordinator-sdk/protocol";
+  import type { LatchArrival, LatchInfo } from "coordinator-sdk/protocol";
 
   import { count } from "../../lib/format";
   import { requireEffect } from "../../state/change.svelte";
+  import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Detail from "../../ui/Detail.svelte";
-  import Arrivals from "./Arrivals.svelte";
+  import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
+
+  type Party = Pick<LatchArrival, "party" | "since_ms"> & { isMissing?: boolean };
 
   let { latch }: { latch: LatchInfo } = $props();
 
   const name = $derived(latch.name);
+  const answer = read("latches.get", () => ({ name }));
+  const parties = $derived<Party[]>([
+    ...(answer.value?.missing ?? []).map((party) => ({ party, since_ms: 0, isMissing: true })),
+    ...(answer.value?.arrivals ?? []),
+  ]);
+
+  const COLUMNS: Column<Party>[] = [
+    { title: "Party", kind: "name", value: ({ party }) => party },
+    {
+      title: "State",
+      width: 80,
+      value: ({ isMissing }) => (isMissing ? "missing" : "arrived"),
+      tone: ({ isMissing }) => (isMissing ? "dim" : ""),
+    },
+    { title: "Since arrival", kind: "age", width: 115, value: ({ since_ms }) => since_ms },
+  ];
 
   function reset({ namespace, name, arrived, opened }: LatchInfo): void {
     ask({
@@ -42,6 +62,16 @@
       <button type="button" class="danger" onclick={() => reset(latch)}>Reset…</button>
     {/if}
   {/snippet}
-  <Card title="Arrivals"><Arrivals {name} /></Card>
+  <Card title="Arrivals">
+    <List
+      of={answer}
+      items={parties}
+      columns={COLUMNS}
+      keyOf={({ party }) => party}
+      label="Parties of {name}"
+      noun="party"
+      none="No parties have arrived."
+    />
+  </Card>
   <Card title="Change history"><Changes domain="latches" {name} follows={latch} /></Card>
 </Detail>

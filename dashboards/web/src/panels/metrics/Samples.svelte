@@ -30,7 +30,7 @@
     <div class="space" role="presentation" style:height="{samples.length * ROW_HEIGHT}px">
       {#each shown as { name, metric, labels, value }, at (name)}
         <div
-          class="item"
+          class="line"
           class:first={first + at === 0}
           role="listitem"
           aria-setsize={samples.length}
@@ -38,10 +38,8 @@
           style:top="{(first + at) * ROW_HEIGHT}px"
           style:height="{ROW_HEIGHT}px"
         >
-          <div class="line">
-            <span class="name cut" title={help.get(metric)}>{metric}<span class="dim">{labels}</span></span>
-            <span class="number">{value}</span>
-          </div>
+          <span class="name cut" title={help.get(metric)}>{metric}<span class="dim">{labels}</span></span>
+          <span class="number">{value}</span>
         </div>
       {/each}
     </div>
@@ -51,7 +49,6 @@
 
 <style>
   .rows {
-    position: relative;
     max-height: 420px;
     overflow: auto;
   }
@@ -65,24 +62,19 @@
     position: relative;
   }
 
-  .item {
+  .line {
     position: absolute;
-    right: 0;
-    left: 0;
+    inset-inline: 0;
+    display: grid;
+    grid-template-columns: minmax(0, 1fr) auto;
+    gap: 12px;
+    align-items: center;
+    padding: 0 4px;
     overflow: hidden;
     border-top: 1px solid var(--line);
   }
 
   .first {
     border-top-color: transparent;
-  }
-
-  .line {
-    display: grid;
-    grid-template-columns: minmax(0, 1fr) auto;
-    gap: 12px;
-    align-items: center;
-    height: 100%;
-    padding: 0 4px;
   }
 </style>

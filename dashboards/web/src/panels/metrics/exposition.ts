@@ -17,20 +17,10 @@ export interface Exposition {
 export function parse(text: string): Exposition {
   const exposition: Exposition = { samples: [], help: new Map() };
   for (const line of text.split("\n")) {
-    if (line.startsWith("# HELP ")) {
-      const [, metric, words] = /^# HELP (\S+) ?(.*)$/.exec(line) ?? [];
-      if (metric) exposition.help.set(metric, words ?? "");
-    } else if (line && !line.startsWith("#")) {
-      const cut = line.lastIndexOf(" ");
-      const name = line.slice(0, cut);
-      const brace = name.indexOf("{");
-      exposition.samples.push({
-        name,
-        metric: brace < 0 ? name : name.slice(0, brace),
-        labels: brace < 0 ? "" : name.slice(brace),
-        value: Number(line.slice(cut + 1)),
-      });
-    }
+    const [, described, words = ""] = /^# HELP (\S+) ?(.*)$/.exec(line) ?? [];
+    if (described) exposition.help.set(described, words);
+    const [, metric, labels = "", value] = /^([^#{ ]+)(.*) (\S+)$/s.exec(line) ?? [];
+    if (metric) exposition.samples.push({ name: metric + labels, metric, labels, value: Number(value) });
   }
   return exposition;
 }

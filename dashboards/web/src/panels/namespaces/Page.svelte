@@ -56,7 +56,7 @@
       {#snippet summary()}
         {#if is_removing}<strong class="warn">This namespace is being deleted.</strong>{/if}
         {#if prefix}Key prefix: <span class="name">{prefix}</span>.{/if}
-        {#if roles?.length}Roles: <span class="name">{roles.join(", ")}</span>.{/if}
+        {#if roles.length}Roles: <span class="name">{roles.join(", ")}</span>.{/if}
       {/snippet}
       <Card title="Usage"><Usage {usage} {name} /></Card>
     </Detail>

@@ -17,11 +17,11 @@
     of: (value: number) => `${size(value)} for overhead`,
   });
   const limits = $derived([
-    { unit: "bytes", used: usage.bytes ?? 0, limit: usage.max_bytes ?? 0, alone: size, of: size },
+    { unit: "bytes", used: usage.bytes, limit: usage.max_bytes, alone: size, of: size },
     {
       unit: "objects",
-      used: usage.objects ?? 0,
-      limit: usage.max_objects ?? 0,
+      used: usage.objects,
+      limit: usage.max_objects,
       alone: count,
       of: (value: number) => plural(value, "object"),
     },
@@ -54,7 +54,7 @@
     </div>
   {/each}
 </div>
-{#if usage.kinds?.length}
+{#if usage.kinds.length}
   <Table items={usage.kinds} columns={COLUMNS} keyOf={({ kind }) => kind} label="Usage of {name} by kind" noun="kind" />
 {/if}
 

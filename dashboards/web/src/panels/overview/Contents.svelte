@@ -32,28 +32,19 @@
   const keys = $derived(place.isPast ? counts.value?.keys : own?.live_keys);
 </script>
 
-<dl>
+{#snippet total(panel: string, title: string, number: number | undefined)}
   <div>
-    <dt class="small"><a href={href("keys")}>Keys</a></dt>
-    <dd class="mono" data-fact="keys">{keys === undefined ? "…" : count(keys)}</dd>
+    <dt class="small"><a href={href(panel)}>{title}</a></dt>
+    <dd class="mono" data-fact={panel}>{number === undefined ? "…" : count(number)}</dd>
   </div>
-  {#each counted as { name, title }, at (title)}
-    <div>
-      <dt class="small"><a href={href(name)}>{title}</a></dt>
-      <dd class="mono" data-fact={name}>
-        {counts.value ? count(counts.value.numbers[at] ?? 0) : "…"}
-      </dd>
-    </div>
-  {/each}
+{/snippet}
+
+<dl>
+  {@render total("keys", "Keys", keys)}
+  {#each counted as { name, title }, at (title)}{@render total(name, title, counts.value?.numbers[at])}{/each}
   {#if own && !place.isPast}
-    <div>
-      <dt class="small"><a href={href("sessions")}>Sessions and leases</a></dt>
-      <dd class="mono">{count(own.leases)}</dd>
-    </div>
-    <div>
-      <dt class="small"><a href={href("watchers")}>Open watches</a></dt>
-      <dd class="mono">{count(own.watches)}</dd>
-    </div>
+    {@render total("sessions", "Sessions and leases", own.leases)}
+    {@render total("watchers", "Open watches", own.watches)}
     <div>
       <dt class="small">Data size</dt>
       <dd>

@@ -2,9 +2,9 @@
 <script lang="ts">
   import { count } from "../../lib/format";
   import { health } from "../../state/health.svelte";
-  import { place } from "../../state/place.svelte";
   import { clock } from "../../state/times.svelte";
   import Empty from "../../ui/Empty.svelte";
+  import RevisionButton from "../../ui/RevisionButton.svelte";
   import Sentence from "../../ui/Sentence.svelte";
 
   const SIGNS: Record<string, { sign: string; tone: string }> = {
@@ -30,12 +30,7 @@
             <span class="dim">({count(event.count)} times since {clock(event.first_ms)})</span>
           {/if}
           {#if event.revision}
-            <button
-              type="button"
-              class="quiet small"
-              title="View the state at this revision"
-              onclick={() => place.travel(event.revision)}>revision {event.revision}</button
-            >
+            <RevisionButton revision={event.revision} title="View the state at this revision">revision {event.revision}</RevisionButton>
           {/if}
         </span>
       </li>
@@ -62,9 +57,8 @@
     font-size: 13px;
   }
 
-  li button {
+  li :global(.link) {
     min-height: 20px;
     padding: 0 4px;
-    color: var(--accent);
   }
 </style>

@@ -1,7 +1,7 @@
 <script lang="ts">
-  import type { SessionInfo } from "coordinator-sdk/protocol";
+  import type { LeaseInfo, SessionInfo } from "coordinator-sdk/protocol";
 
-  import { count, plural, process, span } from "../../lib/format";
+  import { count, inOrder, plural, process, span } from "../../lib/format";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
@@ -9,15 +9,16 @@
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
   import { matching } from "../../ui/matching";
-  import { sorted, type Column } from "../../ui/table";
-  import Leases from "./Leases.svelte";
+  import type { Column } from "../../ui/table";
   import { awaitedBy, heldBy } from "./objects";
   import Time, { timeLeft } from "./Time.svelte";
 
   const NAMES_SHOWN = 3;
   const answer = read("sessions.list", undefined, { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
-  const shown = $derived(sorted<SessionInfo>(sessions, { column: { title: "", value: process }, isDescending: false }));
+  const shown = $derived(sessions.toSorted((a, b) => inOrder(process(a), process(b))));
+  const leaseList = read("leases.list", undefined, { everyMs: 3_000 });
+  const leases = $derived(leaseList.value?.leases ?? []);
 
   function moreOf(names: string[]): string {
     return names.length > NAMES_SHOWN ? `and ${count(names.length - NAMES_SHOWN)} more` : "";
@@ -27,17 +28,20 @@
     return [...names.slice(0, NAMES_SHOWN), moreOf(names)].join(" ");
   }
 
+  const REMAINING: Column<SessionInfo | LeaseInfo> = { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, text: ({ remaining_ms }) => timeLeft(remaining_ms), cell: remaining };
+  const TTL: Column<SessionInfo | LeaseInfo> = { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true };
+  const LEASE_COLUMNS: Column<LeaseInfo>[] = [{ title: "Lease", kind: "name", value: ({ lease }) => lease }, REMAINING, TTL];
   const COLUMNS: Column<SessionInfo>[] = [
     { title: "Process", kind: "name", value: process, note: ({ session, actor }) => (actor ? `${session} · ${actor}` : session) },
-    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, text: ({ remaining_ms }) => timeLeft(remaining_ms), cell: remaining },
+    REMAINING,
     { title: "Holds", value: (info) => heldBy(info).length, text: (info) => textOf(heldBy(info)), cell: held, isOptional: true },
     { title: "Waits for", value: (info) => awaitedBy(info).length, text: (info) => textOf(awaitedBy(info)), cell: awaited, isOptional: true },
-    { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true },
+    TTL,
     { title: "Age", kind: "age", width: 100, value: ({ opened_ms }) => opened_ms, isOptional: true },
   ];
 </script>
 
-{#snippet remaining({ remaining_ms, ttl_ms }: SessionInfo)}<Time leftMs={remaining_ms} ttlMs={ttl_ms} />{/snippet}
+{#snippet remaining({ remaining_ms, ttl_ms }: SessionInfo | LeaseInfo)}<Time leftMs={remaining_ms} ttlMs={ttl_ms} />{/snippet}
 {#snippet held(info: SessionInfo)}{@render tags(heldBy(info))}{/snippet}
 {#snippet awaited(info: SessionInfo)}{@render tags(awaitedBy(info))}{/snippet}
 {#snippet tags(names: string[])}
@@ -66,4 +70,17 @@
     none="No sessions are open."
   />
 </Card>
-<Card title="Leases"><Leases /></Card>
+<Card title="Leases">
+  <List
+    of={leaseList}
+    total={leases.length}
+    items={matching(leases, LEASE_COLUMNS)}
+    columns={LEASE_COLUMNS}
+    keyOf={({ lease }) => lease}
+    href={({ lease }) => href("sessions", [lease])}
+    label="Leases"
+    noun="lease"
+    none="There are no leases other than those used by sessions."
+    command="coordctl lease grant 60"
+  />
+</Card>

@@ -5,10 +5,10 @@
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import { moment, parseMoment, zoneHint } from "../../state/times.svelte";
+  import Field from "../../ui/Field.svelte";
   import { headerOf } from "./topics";
 
   let { name }: { name: string } = $props();
-  const uid = $props.id();
 
   let payload = $state("");
   let headers = $state("");
@@ -38,12 +38,9 @@
 </script>
 
 <form onsubmit={submit}>
-  <label for="{uid}-payload">Message</label>
-  <textarea id="{uid}-payload" class="mono" rows="3" spellcheck="false" bind:value={payload}></textarea>
-  <label for="{uid}-headers">Headers (one <code>name=value</code> per line)</label>
-  <textarea id="{uid}-headers" class="mono" rows="2" spellcheck="false" bind:value={headers}></textarea>
-  <label for="{uid}-at">Delay until{zoneHint()} (optional)</label>
-  <input id="{uid}-at" type="datetime-local" step="1" bind:value={at} />
+  <Field rows={3} bind:value={payload}>Message</Field>
+  <Field rows={2} bind:value={headers}>Headers (one <code>name=value</code> per line)</Field>
+  <Field type="datetime-local" step="1" bind:value={at}>Delay until{zoneHint()} (optional)</Field>
   <div class="row">
     {#if session.canChange}
       <button type="submit" disabled={change.isBusy}>Publish to {name}</button>

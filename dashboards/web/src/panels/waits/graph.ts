@@ -118,10 +118,9 @@ function inColumns(nodes: Node[]): Graph {
   nodes.sort((a, b) => a.column - b.column || Number(b.isInCircle) - Number(a.isInCircle));
   const filled: number[] = [];
   for (const node of nodes) {
-    const rows = [...node.behind].filter((other) => other.column < node.column);
-    const wanted = Math.min(...rows.map((other) => other.row), Number.MAX_SAFE_INTEGER);
+    const rows = [...node.behind].filter((other) => other.column < node.column).map(({ row }) => row);
     const free = filled[node.column] ?? 0;
-    node.row = wanted === Number.MAX_SAFE_INTEGER ? free : Math.max(free, wanted);
+    node.row = rows.length ? Math.max(free, Math.min(...rows)) : free;
     filled[node.column] = node.row + 1;
   }
   return { nodes, columns: filled.length, rows: Math.max(0, ...filled.filter(Boolean)) };
