@@ -24,6 +24,14 @@ from tests.server.etcd.etcd_flags import SWITCHES, WITH_VALUE
 
 Surface = dict[str, tuple[dict[str, Any], list[str]]]
 """What each name accepts and demands."""
+MADE_BY_THE_SDK = {
+    "Consumer",
+    "Questions",
+    "ReceivedMessage",
+    "ServiceTransport",
+    "SyncServiceTransport",
+}
+"""The manual shows the methods of these classes, but not their constructors."""
 
 
 def sdk() -> Surface:
@@ -60,7 +68,7 @@ def _described(name: str, member: Any) -> Iterator[tuple[str, tuple[dict[str, An
                 yield from _described(f"{name}.{own}", method)
             else:  # a property, a field or a constant
                 yield f"{name}.{own}", ({}, [])
-        member = member.__init__
+        member = None if member.__name__ in MADE_BY_THE_SDK else member.__init__
     else:
         yield name, ({}, [])
     if inspect.isfunction(member):

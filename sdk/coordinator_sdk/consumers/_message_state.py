@@ -80,7 +80,6 @@ class MessageState:
 
     def __init__(self, batch: ReceivedBatch, delivery: Delivery, is_begun: bool) -> None:
         self.batch = batch
-        self.delivery = delivery
         self.number = delivery.number
         self.content = delivery.message
         self.tries = delivery.tries
