@@ -100,19 +100,19 @@ def find_pushed_out(
         TopicFull: A consumer group holds one of them. Nothing has been changed yet.
     """
     namespace, topic, retention = command.namespace, command.topic, record.retention
-    if not (record.is_trimming or retention.max_bytes):
+    # The size of all messages ever published is an upper bound of the size of the stored ones.
+    if not (record.is_trimming or (retention.max_bytes and cumulative > retention.max_bytes)):
         limit = retention.max_messages
         if not limit or record.distance(record.first_sequence, sequence) < limit:
             return []
     start, end = model.messages(namespace, topic)
-    pushed_out = txn.scan(start, end, 1)
-    oldest = pushed_out[0]  # The caller has found a last message.
-    if not _is_over(record, oldest.key, oldest.value, sequence, cumulative):
-        return []
-    for message in txn.scan(start, end, model.PUBLISH_TRIM_MAX + 1)[1:]:
+    pushed_out = []
+    for message in txn.scan(start, end, model.PUBLISH_TRIM_MAX + 1):
         if not _is_over(record, message.key, message.value, sequence, cumulative):
             break
         pushed_out.append(message)
+    if not pushed_out:
+        return []
     released, newest = record.released, model.sequence_of(pushed_out[-1].key)
     groups = groups_behind(txn, namespace, topic, record, newest)
     if record.released != released:
