@@ -190,6 +190,9 @@ class RequestChecks:
         if len(texts) < 2:
             return partial(_check_each, every)
         name_count, texts_of = len(names), attrgetter(*texts)
+        # If all the other fields are optional, one test also shows that none of them is set.
+        may_skip = len(others) > 1 and all(may_be_empty for _, _, may_be_empty in others)
+        others_of = attrgetter(*(field for field, _, _ in others)) if may_skip else None
 
         def check(body: Any) -> None:
             values: tuple[str, ...] = texts_of(body)
@@ -197,7 +200,8 @@ class RequestChecks:
             joined = "".join(values)
             is_short = len(joined) <= SHORT or max(map(len, values)) <= SHORT
             is_plain = is_short and joined.isprintable() and "" not in values[:name_count]
-            _check_each(others if is_plain else every, body)
+            if not is_plain or others_of is None or any(others_of(body)):
+                _check_each(others if is_plain else every, body)
 
         return check
 

@@ -69,6 +69,8 @@ class OrderedKeys:
             return []
         part = parts[number]
         begin = find(part, lower)
+        if upper is not None and part[begin] >= upper:
+            return []
         keys = part[begin : begin + count]
         while len(keys) < count and (upper is None or keys[-1] < upper):
             number += 1
