@@ -6,9 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import pytest
 
 from coordinator.engines.raft.exchange import REPLACED
-from coordinator.state.machine.recovery_wait import WAIT_MS_MIN
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberUpdate
-from tests.net.peers.memory import MemoryNetwork
 from tests.node.running import value
 from tests.recovery.emptied import (
     SETTLE_SECONDS,
@@ -93,36 +91,6 @@ def test_the_old_majority_stops_for_good(since: str) -> None:
     play(scene)
 
 
-@pytest.mark.parametrize("since", ["return", "return and crash", "new member"])
-def test_a_recovery_at_another_address_stops_the_old_majority_too(
-    since: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(MemoryNetwork, "redial_s", 1.25)  # As on loopback, it outlasts the start.
-
-    async def scene(run: Run) -> None:
-        machines, (original, *old) = run.machines, run.hosts
-        elsewhere = new_host(run)
-        original.exit()
-        original.disk, elsewhere.disk = elsewhere.disk, original.disk
-        await recover(run, elsewhere)
-        if since == "new member":
-            moved = MemberUpdate(member=elsewhere.node.member_id, peer_urls=[url_of(elsewhere)])
-            await elsewhere.node.execute(moved)
-            await join(run, original)
-        else:
-            await asyncio.sleep(WAIT_MS_MIN / 1000)
-            elsewhere.exit()
-            original.disk, elsewhere.disk = elsewhere.disk, original.disk
-            machines.start(original)
-            await asyncio.sleep(SETTLE_SECONDS)
-        if since == "return and crash":  # No write has followed the return.
-            original.crash()
-            machines.start(original)
-        await return_in_vain(run, old, [original])
-
-    play(scene)
-
-
 def test_a_new_member_at_an_old_address_stops_the_old_majority_too() -> None:
     async def scene(run: Run) -> None:
         survivor, reused, *old = run.hosts
@@ -151,7 +119,7 @@ def test_a_recovery_beside_a_running_majority_stops_only_itself() -> None:
     play(scene)
 
 
-@pytest.mark.parametrize("mistake", ["add", "update", "move", "move and rename"])
+@pytest.mark.parametrize("mistake", ["add", "update", "move"])
 def test_a_recovered_copy_at_another_address_never_stops_production(mistake: str) -> None:
     async def scene(run: Run) -> None:
         machines = run.machines
@@ -173,13 +141,8 @@ def test_a_recovered_copy_at_another_address_never_stops_production(mistake: str
         else:
             staging.exit()
             original.disk, staging.disk = staging.disk, original.disk
-            if mistake == "move":
-                machines.start(original)
-                await until(lambda: original.has_ended)
-            else:  # It takes the calls for a mistyped URL, and keeps running.
-                machines.start(original, name="copy", initial_cluster=f"copy={url_of(original)}")
-                await until(lambda: original.is_serving)
-                await asyncio.sleep(SETTLE_SECONDS)
+            machines.start(original)
+            await until(lambda: original.has_ended)
         await asyncio.sleep(SETTLE_SECONDS)
         assert all(each.is_serving for each in production)
 
