@@ -89,6 +89,8 @@ class WorkerPart(ClientPart):
                 answer.set_result(refusal)
                 if refusal is not None and answer in self._answers:
                     self._link.workers.cancel_block(refusal)
+            elif refusal is None and answer in self._answers:
+                self._answers.remove(answer)  # A missing permission may have been granted.
 
         return answered
 

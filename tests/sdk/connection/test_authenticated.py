@@ -399,3 +399,31 @@ async def test_a_schedule_that_its_user_may_not_serve_stops_the_start(
 
     with pytest.raises(PermissionDenied, match=missing):
         await start()
+
+
+async def test_a_refusal_is_not_raised_once_the_permission_is_granted(
+    server: CoordinatorProcess, root: Client
+) -> None:
+    await make(root, "late", SECRET)
+    handled = asyncio.Event()
+    client = Client(server.url, auth=Password("late", SECRET))
+
+    @client.topics.handler("late.orders", group="late", start="earliest")
+    async def handle(message: Any) -> None:
+        handled.set()
+
+    try:
+        with pytest.raises(PermissionDenied):
+            await connect_until_refused(client)
+        await root.auth.allow("late", "topic:subscribe")
+        await root.topics.publish("late.orders", "1")
+        await handled.wait()
+        await client.connect()
+    finally:
+        await client.close()
+
+
+async def connect_until_refused(client: Client) -> None:
+    """Each call waits only briefly for the cluster's answer."""
+    while True:
+        await client.connect()
