@@ -201,15 +201,13 @@ asyncio.run(main())
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "value"), [("address", "localhost"), ("instance", "mine"), ("ttl", 5.0)]
-)
+@pytest.mark.parametrize(("name", "value"), [("address", "localhost"), ("instance", "mine")])
 def test_an_argument_that_only_a_flag_can_apply_stops_the_application(
-    ctl: Ctl, server: CoordinatorProcess, name: str, value: object
+    ctl: Ctl, server: CoordinatorProcess, name: str, value: str
 ) -> None:
     """Callers must not get another address than the application has named; the remedy works."""
     port = str(free_port())
-    arguments = json.dumps({name: value, "zone": "eu-1"})
+    arguments = json.dumps({name: value, "zone": "eu-1", "ttl": 5})
     command = ("--", sys.executable, "-c", IDENTIFIED, port, server.url, arguments)
     words = ("run", "named", "--port", port, "--drain", "0")
     done = ctl.run(*words, *command)
@@ -217,10 +215,11 @@ def test_an_argument_that_only_a_flag_can_apply_stops_the_application(
     assert f"pass --{name} {value} to coordctl run" in done.stderr
     with Client(server.url) as client:
         assert client.services.discover("named", statuses=["*"]) == []
-        running = ctl.start(*words, f"--{name}", str(value), *command)
+        running = ctl.start(*words, f"--{name}", value, *command)
         block_until("its report", lambda: client.services.discover("named", zone="eu-1"))
     running.interrupt()
-    assert "to coordctl run" not in running.stderr
+    assert "cannot be applied" not in running.stderr
+    assert "has the --ttl of coordctl run, 10 s" in running.stderr
 
 
 @pytest.mark.slow

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 LINE_BYTES_MAX: Final = 1 << 20
 STARTING: Final = "the application is starting"
-IDENTITY_DEFAULTS: Final = {"address": "", "instance": "", "ttl": DEFAULT_TTL}
+IDENTITY: Final = ("address", "instance")
 """Only flags can set these, because the port may be registered before the application starts."""
 
 _decode = msgspec.json.Decoder(Report).decode
@@ -80,21 +80,19 @@ class Reports:
     def _describe(self, options: dict[str, Any]) -> None:
         """Add the application's arguments to the flags, which take precedence.
 
-        A flag that has its default value counts as not given. An argument that only a missing flag
-        could apply stops the application.
+        A flag that has its default value counts as not given. An `IDENTITY` argument without its
+        flag stops the application.
         """
         if options == self._options or self.refusal:
             return
         self._options, flags = options, self._flags
-        missing = [
-            f"--{name} {options[name]}"
-            for name, default in IDENTITY_DEFAULTS.items()
-            if name in options and flags[name] == default
-        ]
-        if missing:
+        if "ttl" in options and flags["ttl"] == DEFAULT_TTL:
+            output.notify(f"the instance has the --ttl of coordctl run, {DEFAULT_TTL:g} s")
+        if missing := [name for name in IDENTITY if name in options and not flags[name]]:
+            remedy = " ".join(f"--{name} {options[name]}" for name in missing)
             self.refusal = (
-                "the application's address, instance and ttl cannot be applied: pass "
-                f"{' '.join(missing)} to coordctl run, or omit them from coordinated()"
+                f"the application's {' and '.join(missing)} cannot be applied: pass {remedy} to "
+                "coordctl run, or omit that from coordinated()"
             )
             _internal.set_failure(self._served, "arguments", self.refusal)
             self._stop()
