@@ -441,6 +441,20 @@ async def test_a_client_works_from_its_first_call_until_it_is_closed(server: Fak
         await client.connect()
 
 
+async def test_closing_ends_the_wait_for_a_schedule(server: FakeServer) -> None:
+    """A concurrent `connect` would otherwise wait for an answer that never comes."""
+
+    async def report() -> None:
+        pass
+
+    client = await Client(server.url).connect()
+    server.mute = True
+    client.schedules.every("@daily", "report")(report)
+    [answer] = client._answers
+    await client.close(grace=0)
+    assert await answer is None
+
+
 async def test_closing_ends_sessions(server: FakeServer) -> None:
     """Closing a client releases what it held at once."""
     async with Client(server.url) as client:
