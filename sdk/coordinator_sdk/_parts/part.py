@@ -89,8 +89,9 @@ class WorkerPart(ClientPart):
                 answer.set_result(refusal)
                 if refusal is not None and answer in self._answers:
                     self._link.workers.cancel_block(refusal)
-            elif refusal is None and answer in self._answers:
-                self._answers.remove(answer)  # A missing permission may have been granted.
+            elif refusal is None and answer.result() and not self._link.workers.has_cancelled_block:
+                # A missing permission has been granted. A canceled block must still raise it.
+                self._answers = [each for each in self._answers if each is not answer]
 
         return answered
 

@@ -19,6 +19,7 @@ from coordinator_sdk import (
     sync,
 )
 from coordinator_sdk.testing import CoordinatorProcess, running, running_cluster
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.medium,
@@ -427,3 +428,30 @@ async def connect_until_refused(client: Client) -> None:
     """Each call waits only briefly for the cluster's answer."""
     while True:
         await client.connect()
+
+
+async def test_a_worker_without_a_session_does_not_define_its_schedule_again(
+    server: CoordinatorProcess, root: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It would overwrite the definition of a process that has started later."""
+
+    async def report() -> None:
+        pass
+
+    monkeypatch.setattr("coordinator_sdk.schedules.RETRY_DENIED_SECONDS", 0.01)
+    await root.auth.add_user("stale", SECRET)
+    await root.auth.add_role("stale")
+    await root.auth.grant_role("stale", "stale")
+    await root.auth.allow("stale", "schedule:serve")
+    stale = Client(server.url, auth=Password("stale", SECRET))
+    stale.schedules.every("@daily", "stale")(report)
+    try:
+        with pytest.raises(PermissionDenied):
+            await connect_until_refused(stale)
+        root.schedules.every("@weekly", "stale")(report)
+        await root.schedules.ready()
+        await root.auth.allow("stale", "session:open")
+        await until(lambda: not stale._answers)
+        assert (await root.schedules.get("stale")).every == "@weekly"
+    finally:
+        await stale.close()
