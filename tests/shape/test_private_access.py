@@ -47,7 +47,7 @@ INTERFACE = [
     Allowed(
         "client _parts",
         "_make_part _make_link _link _client _start_over _start_workers _stop_workers _settle "
-        "_remind_later _close _last_requests _answers",
+        "_remind_later _close _set_aside _answers",
         "The client creates its parts and runs their life cycle.",
     ),
     Allowed(

@@ -52,6 +52,17 @@ def handle(message):
 client.topics.publish("ends", "")
 began.wait()
 """
+STAYS = """
+import sys, threading
+from coordinator_sdk.sync import Client
+client = Client(sys.argv[1]).connect()
+
+@client.topics.handler("tasks", group="tasks", ttl=300)
+def handle(message):
+    print(message.payload.decode(), flush=True)
+
+threading.Event().wait()
+"""
 FORKS = """
 import os, sys
 from coordinator_sdk.sync import Client
@@ -177,6 +188,28 @@ async def test_an_outage_uses_no_try_and_a_handler_follows_a_new_cluster():
                 assert (await started.get()).payload == b"new"
                 await client.close()
                 assert (await other.consumers.get("tasks")).waiting == 1
+
+
+@pytest.mark.slow
+def test_sigterm_closes_the_session_that_a_handler_has_in_a_new_cluster():
+    with running() as member:
+        command = [sys.executable, "-c", STAYS, member.url]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as worker:
+            try:
+                with sync.Client(member.url) as client:
+                    client.topics.publish("tasks", "old")
+                assert worker.stdout.readline() == "old\n"
+                member.kill()
+                member.wipe()
+                member.start()
+                with sync.Client(member.url) as client:
+                    client.topics.publish("tasks", "new")
+                    assert worker.stdout.readline() == "new\n"
+                    worker.terminate()
+                    worker.wait()
+                    block_until("the end of its session", lambda: not client.sessions.list())
+            finally:
+                worker.kill()
 
 
 async def test_a_leftover_cancellation_does_not_end_the_loop(client):
