@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
 import struct
 from collections import deque
 from functools import partial
@@ -104,9 +103,7 @@ class OutgoingCall:
 
     def cancel(self) -> None:
         """Cancel the call, unless it has ended."""
-        if not self._has_ended:
-            self.connection.cancel(self._stream)
-            self.end(CallFailed(Code.CANCELLED, "cancelled"))
+        self.connection.cancel(self._stream)
 
     def take(self, payload: bytes) -> None:
         """Buffer the payload of a DATA frame, and decode the complete messages."""
@@ -159,7 +156,7 @@ class GrpcConnection(asyncio.Protocol):
         self.is_open = False
         self.error: Exception | None = None
         self._authority = authority
-        self._transport: asyncio.Transport | None = None
+        self._transport: asyncio.Transport
         self._token = ""
         self._calls: dict[int, OutgoingCall] = {}
         self._unsent: dict[int, OutgoingCall] = {}
@@ -230,20 +227,19 @@ class GrpcConnection(asyncio.Protocol):
             call.cancel()
 
     def cancel(self, stream: int) -> None:
-        """Drop a call and reset its stream."""
-        self._unsent.pop(stream, None)
-        if self._calls.pop(stream, None) is not None:
+        """Reset a call's stream and fail the call, unless it has ended."""
+        if stream in self._calls:
             self.write(frames.reset(stream, H2Error.CANCEL))
+            self._finish(stream, CallFailed(Code.CANCELLED, "cancelled"))
 
     def close(self, why: str) -> None:
         """Abort the connection, and fail every call with the given reason."""
         self._end(CallFailed(Code.UNAVAILABLE, why))
-        if self._transport is not None:
-            self._transport.abort()
+        self._transport.abort()
 
     def write(self, data: bytes) -> None:
         """Send frames; nothing happens if the connection is closed."""
-        if self.is_open and data and self._transport is not None:
+        if self.is_open and data:
             # uvloop raises if the connection has just broken; connection_lost follows.
             with contextlib.suppress(RuntimeError):
                 self._transport.write(self._pongs + data if self._pongs else data)
@@ -293,8 +289,6 @@ class GrpcConnection(asyncio.Protocol):
         """Send the preface and our settings."""
         self._transport = cast("asyncio.Transport", transport)
         self.is_open = True
-        with contextlib.suppress(OSError, AttributeError):
-            transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         settings = {frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: WINDOW_BYTES}
         window = frames.window_update(0, CONNECTION_WINDOW_BYTES - frames.DEFAULT_WINDOW)
         self.write(frames.PREFACE + frames.settings_frame(settings) + window)
