@@ -64,8 +64,7 @@ class Installation:
         self._booted = booted
         self._schedule = schedule
         self._on_failure = on_failure
-        self._offered: ReceivedSnapshot | None = None
-        self._done: asyncio.Future[bool] | None = None
+        self._offered: tuple[ReceivedSnapshot, asyncio.Future[bool]] | None = None
         self._replacement = replacement
 
     async def offer(self, message: Message, snapshot: ReceivedSnapshot) -> bool:
@@ -89,10 +88,10 @@ class Installation:
             await snapshot.installer.abort()
             return False
         replica.stop_applying()
-        self._offered = snapshot
-        self._done = asyncio.get_running_loop().create_future()
+        done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._offered = snapshot, done
         self._schedule()
-        return await self._done
+        return await done
 
     async def _rebuild(self, snapshot: ReceivedSnapshot) -> bool:
         """Replace a wrong state by the requested snapshot, keeping the log."""
@@ -121,9 +120,8 @@ class Installation:
         Raises:
             StorageError: The disk failed; the member must stop, and a restart finishes the job.
         """
-        snapshot, done = self._offered, self._done
-        assert snapshot is not None, "what is installed was offered"
-        assert done is not None
+        assert self._offered is not None, "what is installed was offered"
+        snapshot, done = self._offered
         assert append.snapshot is not None
         assert append.snapshot.metadata.index == snapshot.index
         try:
@@ -133,6 +131,6 @@ class Installation:
                 done.set_exception(StorageError(f"the installation failed: {error}"))
                 done.exception()  # Marks it as retrieved, in case nothing awaits it.
             raise
-        self._offered = self._done = None
+        self._offered = None
         if not done.done():
             done.set_result(True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.raft import reached_by_majority
+from coordinator.engines.raft.leader_watch import majority_heard_ms
 from coordinator.state.machine import membership
 
 if TYPE_CHECKING:
@@ -75,9 +75,7 @@ class SilenceWatch:
 
     def _track_majority(self, now_ms: int) -> int:
         """Return when a majority was last heard from, and start the count again after a gap."""
-        moments = {**self._heard_ms, self._core.id: now_ms}
-        voters = self._core.configuration.voters
-        majority_ms = min(now_ms, reached_by_majority(moments.get(voter, 0) for voter in voters))
+        majority_ms = majority_heard_ms(self._core, self._heard_ms, now_ms)
         previous_ms, self._majority_ms = self._majority_ms, majority_ms
         if previous_ms is None or majority_ms - previous_ms > PAUSE_TIMEOUTS * self._timeout_ms:
             self._steady_since_ms = majority_ms
