@@ -89,22 +89,20 @@ class LogDriver:
         self._on_batches = on_batches
         self._on_appending = on_appending
         self._catch_up = catch_up
-        self._reader: asyncio.Task[None] | None = None
-        self._requests: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
         self._last_batch_name = ""
         self._warnings = ThrottledWarnings()
         self.end = booted.order.place.position
 
     def start(self) -> None:
         """Start following the log."""
-        self._reader = asyncio.create_task(self._guarded(self._follow), name="shared log")
+        self._tasks.add(asyncio.create_task(self._guarded(self._follow), name="shared log"))
 
     async def stop(self) -> None:
         """Cancel all tasks; an append in flight may still reach the log."""
-        tasks = [*self._requests, *([self._reader] if self._reader is not None else [])]
-        for task in tasks:
+        for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def send(self) -> None:
         """Start the requests that the sequencer has ready."""
@@ -113,8 +111,8 @@ class LogDriver:
                 self._last_batch_name = request.name
                 self._on_appending()
             task = asyncio.create_task(self._guarded(self._run_request, request))
-            self._requests.add(task)
-            task.add_done_callback(self._requests.discard)
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
 
     # ------------------------------------------------------------ requests
 
