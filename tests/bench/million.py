@@ -13,7 +13,7 @@ from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
-from coordinator.state.keyspace.records import USER, row_of
+from coordinator.state.keyspace.records import USER, rows_of
 from coordinator.storage.identity import DataDirectory
 from coordinator.storage.schema import SCHEMA_HEAD
 from coordinator.storage.state import StateStore
@@ -67,9 +67,7 @@ async def _fill(path: Path) -> None:
             txn.put(USER, b"key/%09d" % number, VALUE)
             commit = txn.commit()
             machine.index += 1
-            machine.changes.versions += [
-                row_of(space, sub, event) for sub, (space, event) in enumerate(commit.events)
-            ]
+            machine.changes.versions += rows_of(commit.events)
             if len(machine.changes.versions) >= ROWS_PER_BATCH:
                 await store.write(machine_batch(machine))
                 keyspace.log.persisted(keyspace.revision)

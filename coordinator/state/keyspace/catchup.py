@@ -132,12 +132,9 @@ class LaggingWatchers:
 
     def take_for_fetch(self, first: int, last: int, prev_kv: bool) -> list[Watcher]:
         """Dequeue, for one pass, watchers that wait for the fetched revisions."""
-        taken: list[Watcher] = []
-        for watcher in self.deep:
-            if len(taken) == PASS_WATCHERS_MAX:
-                break
-            if first <= watcher.next_revision <= last and (prev_kv or not watcher.needs_prev_kv):
-                taken.append(watcher)
+        waiting = (watcher for watcher in self.deep if first <= watcher.next_revision <= last)
+        served = (watcher for watcher in waiting if prev_kv or not watcher.needs_prev_kv)
+        taken = list(islice(served, PASS_WATCHERS_MAX))
         for watcher in taken:
             del self.deep[watcher]
         return taken

@@ -93,8 +93,22 @@ def steps(txn: Transaction, op: Op) -> Steps[OpResult]:
     """Execute any operation in slices."""
     if type(op) is Txn:
         return (yield from _txn_steps(txn, op))
-    assert not isinstance(op, Txn)
-    return (yield from _leaf_steps(txn, op))
+    if type(op) is Put:
+        return put(txn, op)
+    if type(op) is Range:
+        return (yield from txn.range_steps(op))
+    assert isinstance(op, Delete)
+    deleted: list[KeyValue] = []
+    if op.range_end:
+        count = yield from txn.delete_range_steps(
+            USER, op.key, op.range_end, deleted if op.prev_kv else None
+        )
+    else:
+        old = txn.delete(USER, op.key)
+        count = 0 if old is None else 1
+        if old is not None and op.prev_kv:
+            deleted.append(old)
+    return DeleteResult(txn.header_revision, count, deleted)
 
 
 def read(keyspace: Keyspace, op: Txn) -> tuple[TxnResult, list[PendingRange]]:
@@ -143,31 +157,12 @@ def compare_steps(view: ReadableState, compare: Compare) -> Steps[bool]:
     return _holds_for_missing(compare) if empty else True
 
 
-def _leaf_steps(txn: Transaction, op: Put | Range | Delete) -> Steps[OpResult]:
-    if type(op) is Put:
-        return put(txn, op)
-    if type(op) is Range:
-        return (yield from txn.range_steps(op))
-    assert isinstance(op, Delete)
-    deleted: list[KeyValue] = []
-    if op.range_end:
-        count = yield from txn.delete_range_steps(
-            USER, op.key, op.range_end, deleted if op.prev_kv else None
-        )
-    else:
-        old = txn.delete(USER, op.key)
-        count = 0 if old is None else 1
-        if old is not None and op.prev_kv:
-            deleted.append(old)
-    return DeleteResult(txn.header_revision, count, deleted)
-
-
 def _txn_steps(txn: Transaction, op: Txn) -> Steps[TxnResult]:
     result, leaves = yield from _decide_steps(txn, op)
     _check_puts(txn, leaves)
     _check_ranges(txn.keyspace, leaves)
     for number, (leaf, answers, position) in enumerate(leaves, 1):
-        answers[position] = yield from _leaf_steps(txn, leaf)
+        answers[position] = yield from steps(txn, leaf)
         if number % _PAUSE_OPS == 0:
             yield
     result.revision = txn.header_revision

@@ -116,17 +116,6 @@ class LeaseTable:
             return None
         return lease
 
-    def require(self, lease_id: int) -> StoredLease:
-        """Return a lease that must exist.
-
-        Raises:
-            LeaseNotFound: There is no such lease.
-        """
-        lease = self.by_id.get(lease_id)
-        if lease is None:
-            raise refusals.lease_not_found(lease_id)
-        return lease
-
     def owned_by(self, user: str) -> Owner:
         """A user's usage."""
         return self._owners.get(user) or Owner(user)
@@ -146,8 +135,7 @@ class LeaseTable:
         fields = msgspec.msgpack.decode(record, type=LeaseRecord)
         if fields.id in self.by_id:
             raise refusals.damaged(f"lease {fields.id:016x} is stored twice")
-        owner = self._owner(fields.owner)
-        lease = StoredLease(fields.id, fields.ttl_ms, fields.kind, fields.data, owner)
+        lease = StoredLease(fields.id, fields.ttl_ms, fields.kind, fields.data, Owner(fields.owner))
         self.put(lease)
         return lease
 
@@ -160,20 +148,14 @@ class LeaseTable:
             raise InvalidRequest(texts.TTL_TOO_LARGE, field="ttl_ms", limit=TTL_MS_MAX)
         if lease_id in self.by_id:
             raise AlreadyExists(texts.LEASE_EXISTS, field="lease", lease=f"{lease_id:016x}")
-        lease = StoredLease(lease_id, max(ttl_ms, ttl_ms_min), kind, data, self._owner(owner))
+        lease = StoredLease(lease_id, max(ttl_ms, ttl_ms_min), kind, data, Owner(owner))
         self.put(lease)
         return lease
-
-    def _owner(self, name: str) -> Owner:
-        owner = self._owners.get(name)
-        if owner is None:
-            owner = self._owners[name] = Owner(name)
-        return owner
 
     def put(self, lease: StoredLease) -> None:
         """Add a lease without keys: a new one, or one whose removal is rolled back."""
         self.by_id[lease.id] = lease
-        lease.owner = self._owner(lease.owner.name)
+        lease.owner = self._owners.setdefault(lease.owner.name, lease.owner)
         lease.owner.leases += 1
 
     def remove(self, lease_id: int) -> None:

@@ -49,13 +49,6 @@ class OrderedKeys:
     def __iter__(self) -> Iterator[bytes]:
         return chain.from_iterable(self._parts)
 
-    def __contains__(self, key: bytes) -> bool:
-        number = bisect_left(self._lasts, key)
-        if number == len(self._lasts):
-            return False
-        part = self._parts[number]
-        return part[bisect_left(part, key)] == key
-
     # -- reading ---------------------------------------------------------------------------
 
     def first(

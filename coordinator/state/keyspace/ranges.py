@@ -10,7 +10,7 @@ entry can be driven in slices; `drain` runs one to its end.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -191,7 +191,9 @@ def past_steps(
     kvs: list[KeyValue] = []
     unresolved: dict[bytes, RowPosition] = {}
     count = 0
-    for names in _chunks(store, op.key, op.range_end):
+    upper = upper_bound(op.range_end)
+    chunks = store.all_chunks(op.key, upper, CHUNK_KEYS) if op.range_end else [[op.key]]
+    for names in chunks:
         for name in names:
             stored = store.find_at(name, at)
             if stored is None:
@@ -210,22 +212,13 @@ def past_steps(
         yield
     if op.count_only:
         return RangeResult(revision, [], False, count)
-    if not unresolved:
-        kvs, more = finish(op, kvs)
-        return RangeResult(revision, kvs, more, count)
-    if op.sort_target == _VALUE:
+    if unresolved and op.sort_target == _VALUE:
         result = RangeResult(revision, kvs, False, count)
         return PendingRange(result, _missing(kvs, unresolved), op)
     kvs, more = finish(op, kvs)
     result = RangeResult(revision, kvs, more, count)
-    missing = [] if op.keys_only else _missing(kvs, unresolved)
+    missing = _missing(kvs, unresolved) if unresolved and not op.keys_only else []
     return PendingRange(result, missing, None) if missing else result
-
-
-def _chunks(store: Space, key: bytes, range_end: bytes) -> Iterable[list[bytes]]:
-    if not range_end:
-        return ([key],)
-    return store.all_chunks(key, upper_bound(range_end), CHUNK_KEYS)
 
 
 def _missing(

@@ -1,6 +1,6 @@
 """Bulk deletion of keys of one space, inside a transaction.
 
-Pure. `remove_keys` leaves the keyspace exactly as deleting one key after the other would.
+Pure. `remove_records` leaves the keyspace exactly as deleting one key after the other would.
 """
 
 from __future__ import annotations
@@ -10,11 +10,9 @@ from itertools import repeat
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue
 
-from .records import OVERHEAD_BYTES, Events, Version, row_digest
+from .records import OVERHEAD_BYTES, Events, Version
 
 if TYPE_CHECKING:
     from .keyspace import Keyspace
@@ -28,70 +26,32 @@ _mod_revision = attrgetter("mod_revision")
 _lease = attrgetter("lease")
 
 
-class Removal(msgspec.Struct, gc=False):
-    """What the deletion of some keys adds to its transaction."""
-
-    records: list[KeyValue]
-    """The deleted records."""
-    events: Events
-    digests: list[int]
-    """The digests of the records."""
-    tombstone_bytes: int
-    """What the quota counts for the tombstones."""
-    freed_bytes: int
-    """What the quota counts for the records, which are history now."""
+def is_bulk(records: list[KeyValue], revision: int) -> bool:
+    """Return False if records must be deleted one by one: they are few, or new in ``revision``."""
+    return len(records) >= BULK_KEYS_MIN and revision not in map(_mod_revision, records)
 
 
-def remove_keys(
-    keyspace: Keyspace, store: Space, keys: list[bytes], revision: int, first_sub: int
-) -> Removal | None:
-    """Delete existing keys.
+def remove_records(
+    keyspace: Keyspace, store: Space, records: list[KeyValue], revision: int, first_sub: int
+) -> Events:
+    """Replace live records with tombstones.
 
     Args:
         keyspace: The keyspace.
-        store: The space that all the keys are in.
-        keys: The keys, sorted and unique.
+        store: The space that all the records are in.
+        records: The records, in key order; `is_bulk` must hold for them.
         revision: The revision of the transaction.
         first_sub: How many changes the transaction has made before.
 
     Returns:
-        The changes. None, with nothing changed, if the caller must delete the keys one by one: they
-        are few, or this transaction has written one of them.
+        The events of the deletions.
     """
-    if len(keys) < BULK_KEYS_MIN:
-        return None
-    live = store.live
-    records = list(map(live.__getitem__, keys))
-    if revision in map(_mod_revision, records):
-        return None
-    _exhaust(map(live.__delitem__, keys))
+    keys = [record.key for record in records]
+    _exhaust(map(store.live.__delitem__, keys))
     store.keys.remove_all(keys)
     store.deleted_keys.insert_all(keys)
-    tombstone_bytes, freed_bytes = _move_to_history(
-        keyspace, store, keys, records, revision, first_sub
-    )
     if any(map(_lease, records)):
         keyspace.leases.detach_all(store.number, records)
-    gone = [KeyValue(key, 0, revision) for key in keys]
-    events = map(Event, repeat(_DELETE), gone, records)
-    return Removal(
-        records,
-        list(zip(repeat(store.number), events)),
-        [store.digests.pop(record.key, 0) or row_digest(record) for record in records],
-        tombstone_bytes,
-        freed_bytes,
-    )
-
-
-def _move_to_history(
-    keyspace: Keyspace,
-    store: Space,
-    keys: list[bytes],
-    records: list[KeyValue],
-    revision: int,
-    first_sub: int,
-) -> tuple[int, int]:
-    """Supersede records with tombstones; return the bytes of the tombstones and the records."""
     space, history, subs = store.number, store.history, store.subs
     old_subs = [subs.pop(key, 0) for key in keys] if subs else repeat(0)
     former = [
@@ -120,8 +80,8 @@ def _move_to_history(
     else:
         for key, pair in zip(keys, pairs, strict=True):
             history.setdefault(key, []).extend(pair)
-    tombstone_bytes = sum(map(len, keys)) + OVERHEAD_BYTES * len(keys)
-    return tombstone_bytes, tombstone_bytes + sum([len(record.value) for record in records])
+    gone = [KeyValue(key, 0, revision) for key in keys]
+    return list(zip(repeat(space), map(Event, repeat(_DELETE), gone, records)))
 
 
 _exhaust: Final = deque[object]((), 0).extend

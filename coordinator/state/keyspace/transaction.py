@@ -40,7 +40,7 @@ from .records import (
     rows_of,
     upper_bound,
 )
-from .removal import remove_keys
+from .removal import is_bulk, remove_records
 from .space import DIGESTS_MAX
 from .undo import LeaseUndo, roll_back
 
@@ -249,18 +249,22 @@ class Transaction:
 
     def _remove_all(self, store: Space, keys: list[bytes]) -> list[KeyValue]:
         """Delete existing keys, given in order; return their records."""
-        removal = remove_keys(self.keyspace, store, keys, self.revision, len(self.events))
-        if removal is None:
-            records = list(map(store.live.__getitem__, keys))
+        records = list(map(store.live.__getitem__, keys))
+        if not is_bulk(records, self.revision):
             for record in records:
                 self._remove(store, record)
             return records
-        self.events += removal.events
-        self._digests += removal.digests
-        self._digest -= sum(removal.digests) * DIGEST_WEIGHTS[store.number]
-        self._added_bytes += removal.tombstone_bytes
-        self._history_bytes += removal.tombstone_bytes + removal.freed_bytes
-        return removal.records
+        self.events += remove_records(
+            self.keyspace, store, records, self.revision, len(self.events)
+        )
+        digests = [store.digests.pop(record.key, 0) or row_digest(record) for record in records]
+        self._digests += digests
+        self._digest -= sum(digests) * DIGEST_WEIGHTS[store.number]
+        tombstone_bytes = sum(map(len, keys)) + OVERHEAD_BYTES * len(keys)
+        record_bytes = tombstone_bytes + sum([len(record.value) for record in records])
+        self._added_bytes += tombstone_bytes
+        self._history_bytes += tombstone_bytes + record_bytes
+        return records
 
     def _remove(self, store: Space, old: KeyValue) -> None:
         key = old.key
@@ -345,7 +349,9 @@ class Transaction:
         Raises:
             LeaseNotFound: There is no such lease.
         """
-        lease = self._leases.require(lease_id)
+        lease = self.get_lease(lease_id)
+        if lease is None:
+            raise refusals.lease_not_found(lease_id)
         count = 0
         for store in self._stores:
             keys = yield from lease.sorted_keys_steps(store.number)

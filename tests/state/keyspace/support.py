@@ -6,7 +6,7 @@ from itertools import chain
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.load import Loader
 from coordinator.state.keyspace.ranges import PendingRange, drain
-from coordinator.state.keyspace.records import SPACES, Commit, Row, row_of
+from coordinator.state.keyspace.records import SPACES, Commit, Row, rows_of
 from coordinator.state.keyspace.transaction import Transaction
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.keyspace.watcher import Lag, Watcher
@@ -30,9 +30,9 @@ class Stored:
     def commit(self, txn: Transaction) -> Commit:
         """Commit, and write the changes behind."""
         commit = txn.commit()
-        for sub, (space, event) in enumerate(commit.events):
-            assert event.kv.mod_revision == commit.revision
-            self.rows[commit.revision, sub] = row_of(space, sub, event)
+        for sub, row in enumerate(rows_of(commit.events)):
+            assert row[:2] == (commit.revision, sub)
+            self.rows[commit.revision, sub] = row
         for lease_id, record in commit.leases:
             if record is None:
                 self.leases.pop(lease_id, None)

@@ -24,7 +24,7 @@ def test_a_grant_makes_no_revision(stored) -> None:
     assert (commit.revision, commit.events) == (1, [])
     table = LeaseTable()
     assert table.load(stored.leases[8]).data == b"d"
-    assert table.require(8).ttl_ms == 2500
+    assert table.by_id[8].ttl_ms == 2500
 
 
 def test_a_ttl_below_the_minimum_is_raised(stored) -> None:
@@ -110,9 +110,9 @@ def test_a_key_is_attached_to_the_lease_of_its_last_put(stored) -> None:
     stored.put(b"k", lease=8)
     assert (stored.keyspace.lease_keys(7), stored.keyspace.lease_keys(8)) == ([], [b"k"])
     stored.put(b"k", lease=8)
-    assert stored.keyspace.leases.require(8).key_count == 1
+    assert stored.keyspace.leases.by_id[8].key_count == 1
     stored.apply(Delete(b"k"))
-    assert stored.keyspace.leases.require(8).key_count == 0
+    assert stored.keyspace.leases.by_id[8].key_count == 0
     assert stored.keyspace.lease_keys(999) == []
 
 
@@ -154,8 +154,8 @@ def test_only_the_last_change_of_a_lease_is_stored(stored) -> None:
     txn.revoke_lease(8)
     txn.grant_lease(8, 1000, data=b"two")
     commit = stored.commit(txn)
-    assert commit.leases == ((8, stored.keyspace.leases.require(8).dump()),)
-    assert stored.reload().leases.require(8).data == b"two"
+    assert commit.leases == ((8, stored.keyspace.leases.by_id[8].dump()),)
+    assert stored.reload().leases.by_id[8].data == b"two"
 
 
 def test_leases_and_records_are_counted_per_user(stored) -> None:

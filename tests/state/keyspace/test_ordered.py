@@ -51,7 +51,6 @@ def _compare(keys: OrderedKeys, expected: list[bytes], draw: Random) -> None:
     assert all(keys._parts)
     bounds = [b"", b"000", b"1", b"x", *draw.choices(expected or [b""], k=4)]
     lower, upper = draw.choice(bounds), draw.choice([None, *bounds])
-    assert (lower in keys) == (lower in expected)
     among = [key for key in expected if key >= lower and (upper is None or key < upper)]
     count = draw.choice((1, 2, 7, 1000))
     assert list(keys.keys(lower, upper)) == among
