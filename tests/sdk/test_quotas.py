@@ -28,7 +28,7 @@ async def test_a_lost_instance_warns_and_returns_once_there_is_room(
         (instance,) = await client.services.discover("api")
         # Only the allowance for overhead can refuse it.
         counters = member.node.machine.usage.namespaces["shop"]
-        for counter in (counters, counters.of_kind("instances")):
+        for counter in (counters, counters.kinds["instances"]):
             counter.overhead_bytes += ALLOWANCE_BYTES_MIN
         await member.node.execute(SessionClose(instance.session))
         await until(lambda: "cannot register again: namespace 'shop' has used up" in caplog.text)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import defaultdict
 from typing import Final
 
 from coordinator.state.quotas.owners import KEYS
@@ -51,20 +52,13 @@ class Account(Counter):
         super().__init__()
         self.scope, self.name = scope, name
         self.quota: QuotaRecord | None = None
-        self.kinds: dict[str, Counter] = {}
+        self.kinds: dict[str, Counter] = defaultdict(Counter)
 
     def set_quota(self, quota: QuotaRecord | None) -> None:
         """Set or remove the quota."""
         self.quota, limits = quota, quota or QuotaRecord()
         self.byte_limit = limits.max_bytes if limits.max_bytes > 0 else UNLIMITED
         self.object_limit = limits.max_objects if limits.max_objects > 0 else UNLIMITED
-
-    def of_kind(self, title: str) -> Counter:
-        """Return the counter of a kind."""
-        counter = self.kinds.get(title)
-        if counter is None:
-            counter = self.kinds[title] = Counter()
-        return counter
 
     @property
     def is_full(self) -> bool:
@@ -118,23 +112,18 @@ class Account(Counter):
         It has no figures of the usage, which the caller may not be allowed to read.
         """
         limit = self.byte_limit if unit == "bytes" else self.object_limit
-        sizes = [(getattr(counter, unit), title) for title, counter in self._by_kind()]
-        _, kind = max(sizes, default=(0, "this request"))
-        text = f"has used up its quota of {limit} {unit}; most of it is taken by {kind}"
-        return self._error(text, kind, {f"max_{unit}": limit})
+        return self._error(f"its quota of {limit} {unit}", unit, limit)
 
     def overhead_refusal(self) -> NoSpace:
         """Return the error for the allowance."""
         limit = self.allowance_bytes
-        sizes = [(counter.overhead_bytes, title) for title, counter in self._by_kind()]
-        _, kind = max(sizes, default=(0, "this request"))
-        text = (
-            f"has used up the {limit} bytes that its quota allows for overhead; "
-            f"most of it is taken by {kind}"
-        )
-        return self._error(text, kind, {"max_overhead_bytes": limit})
+        what = f"the {limit} bytes that its quota allows for overhead"
+        return self._error(what, "overhead_bytes", limit)
 
-    def _error(self, text: str, kind: str, limit: dict[str, int]) -> NoSpace:
+    def _error(self, what: str, unit: str, limit: int) -> NoSpace:
+        sizes = [(getattr(counter, unit), title) for title, counter in self._by_kind()]
+        _, kind = max(sizes, default=(0, "this request"))
         owner = "namespace" if self.scope == NAMESPACE else "key prefix"
-        details = {"limit": self.scope, self.scope: self.name, "kind": kind, **limit}
-        return NoSpace(f"{owner} {self.name!r} {text}", **details)
+        details = {"limit": self.scope, self.scope: self.name, "kind": kind, f"max_{unit}": limit}
+        text = f"{owner} {self.name!r} has used up {what}; most of it is taken by {kind}"
+        return NoSpace(text, **details)

@@ -122,7 +122,7 @@ async def test_an_exhausted_allowance_is_visible(member: Monitored) -> None:
     """The finding, the alert's metric and coordctl all count overhead."""
     await member.call(QuotaPut("team", max_bytes=1000))
     account = member.node.machine.usage.namespaces["team"]
-    for counter in (account, account.of_kind("topics")):
+    for counter in (account, account.kinds["topics"]):
         counter.overhead_bytes = account.allowance_bytes
     await member.wait(21)
     (finding,) = await member.findings()

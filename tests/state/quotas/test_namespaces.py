@@ -98,7 +98,7 @@ class Team(SteppedMember):
     def use_up_allowance(self, kind: str) -> None:
         """Pretend that other objects of this kind have a lot of overhead."""
         account = self.machine.usage.namespaces[NS]
-        for counter in (account, account.of_kind(kind)):
+        for counter in (account, account.kinds[kind]):
             counter.overhead_bytes += ALLOWANCE_BYTES_MIN
 
 
