@@ -7,8 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from coordinator.engines.shared.core.clocks import LOST_MS, SharedClock
-from coordinator.replica.expiry.deadlines import CHECK_MS, GRACE_MS, LeaderClock
-from coordinator.replica.expiry.walk import SLICE_MAX
+from coordinator.replica.expiry.deadlines import CHECK_MS, GRACE_MS, SLICE_MAX, LeaderClock
 from coordinator.state.keyspace.leases import PLAIN
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.timers import TimerRecord
