@@ -78,11 +78,7 @@ def _last_number(txn: DomainTxn, namespace: str, topic: str) -> int:
     """Return the number of the newest id; 0 if there is none."""
     recent = systemkey.children(namespace, model.DOMAIN, "recent", topic)
     stored = txn.scan(*recent, limit=1, reverse=True)
-    return _number_of(stored[0]) if stored else 0
-
-
-def _number_of(stored: KeyValue) -> int:
-    return int(systemkey.unpack(stored.key)[4])
+    return int(systemkey.unpack(stored[0].key)[4]) if stored else 0
 
 
 def _digest(payload: bytes) -> bytes:

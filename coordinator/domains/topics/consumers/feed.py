@@ -61,11 +61,6 @@ class Follower:
     request: ConsumerGroupFollow
     changes_seen: int = -1
 
-    @property
-    def pattern(self) -> str:
-        """Its own pattern; empty if it follows the group's."""
-        return self.request.pattern
-
     def credit(self, amount: int) -> None:
         """Allow more notifications: the member waits again."""
         self.budget += amount
@@ -192,7 +187,7 @@ class FollowedGroup:
         by_pattern: dict[str, list[Follower]] = {}
         default, is_notified = records.default_pattern(record), False
         for follower in self._waiting:
-            by_pattern.setdefault(follower.pattern or default, []).append(follower)
+            by_pattern.setdefault(follower.request.pattern or default, []).append(follower)
         for pattern, followers in by_pattern.items():
             names, count = list[str](), 0
             namespace = self._feed.namespace
