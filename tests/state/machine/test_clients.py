@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator.state.machine import requests
-from coordinator.wire.command import FORMAT, ClientsSeen
+from coordinator.wire.command import FORMAT, ClientsSeen, Envelope
 from coordinator_sdk.errors import Internal, OutcomeUnknown
 from coordinator_sdk.protocol.kv import Delete, Put
 from tests.support.stepped import SteppedMember, state_of
@@ -20,6 +20,11 @@ def member(monkeypatch: pytest.MonkeyPatch) -> SteppedMember:
         member.register(client)
         member.execute(Put(b"a", b"1"), client=client, sequence=1)
     return member
+
+
+def request(client: int, sequence: int, body: object) -> Envelope[object]:
+    """Return a client's request, with the floor 0."""
+    return Envelope(FORMAT, client, sequence, 0, "", "", "", "", 0, body)
 
 
 def knows(member: SteppedMember, client: int) -> bool:
@@ -112,7 +117,7 @@ def test_one_user_does_not_displace_the_results_of_another(monkeypatch: pytest.M
     body = Delete(b"a", prev_kv=True)
     for client in range(1, 10):
         table.register(client, client, "ana" if client == 1 else "bob", FORMAT)
-        table.record(client, 1, 0, body, requests.Outcome(1, bytes(1000)), client, FORMAT)
+        table.record(request(client, 1, body), requests.Outcome(1, bytes(1000)), client, FORMAT)
     found = {client: table.find(client, 1, body) for client in range(1, 10)}
     dropped = [client for client, stored in found.items() if stored is None or stored.truncated]
     assert dropped == [2, 3, 4]
@@ -137,7 +142,7 @@ def test_outcomes_are_bounded_for_the_largest_user(monkeypatch: pytest.MonkeyPat
     for client in range(1, 30):
         table.register(client, client, "ana" if client == 1 else "bob", FORMAT)
         for sequence in range(10):
-            table.record(client, sequence, 0, body, requests.Outcome(1), client, FORMAT)
+            table.record(request(client, sequence, body), requests.Outcome(1), client, FORMAT)
     assert sum(len(each.records) for each in table._clients.values()) <= 50
     assert table.find(1, 0, body) is not None
     with pytest.raises(OutcomeUnknown):
@@ -211,7 +216,8 @@ def test_errors_count_against_the_size_limits(format: int, is_kept: bool) -> Non
     error = ("conflict", "x" * (requests.CLIENT_BYTES_MAX // 8), {"name": "a"})
     table.register(1, 1, "ana", format)
     for sequence in range(10):
-        table.record(1, sequence, 0, body, requests.Outcome(1, None, error), 2 + sequence, format)
+        outcome = requests.Outcome(1, None, error)
+        table.record(request(1, sequence, body), outcome, 2 + sequence, format)
     for each in (table, reloaded(table)):
         oldest, newest = each.find(1, 0, body), each.find(1, 9, body)
         assert oldest is not None
@@ -246,7 +252,7 @@ def test_an_overflow_touches_few_clients(
     for client in range(1, count + 2):
         table.dump_changes()
         table.register(client, client, "ana", FORMAT)
-        table.record(client, 1, 0, Put(b"a", b"1"), outcome, client, FORMAT)
+        table.record(request(client, 1, Put(b"a", b"1")), outcome, client, FORMAT)
     assert list(table.dump_changes()) == [count + 1, *range(1, requests.DROPPED_CLIENTS_MAX + 1)]
 
 
@@ -256,8 +262,8 @@ def test_a_claimed_client_is_dropped_alike_after_a_restart(monkeypatch: pytest.M
     table, body = requests.RequestTable({}), Put(b"a", b"1")
     for client, actor in enumerate(("", "ana", "ana"), 1):
         table.register(client, client, actor, FORMAT)
-        table.record(client, 1, 0, body, requests.Outcome(1), client, FORMAT)
+        table.record(request(client, 1, body), requests.Outcome(1), client, FORMAT)
     table.claim(1, "ana")
     for each in (table, reloaded(table)):
-        each.record(3, 2, 0, body, requests.Outcome(1), 4, FORMAT)
+        each.record(request(3, 2, body), requests.Outcome(1), 4, FORMAT)
         assert [len(each._clients[client].records) for client in (1, 2, 3)] == [0, 1, 2]
