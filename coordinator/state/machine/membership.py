@@ -42,6 +42,7 @@ from coordinator_sdk.protocol.cluster import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from coordinator.state.machine.entry import EntryTxn
     from coordinator.state.machine.machine import Machine
     from coordinator.state.machine.requests import Outcome
     from coordinator.wire.command import Envelope
@@ -201,14 +202,14 @@ def change_replicas(machine: Machine, here: Sequence[int], gone: Sequence[int]) 
                 machine.timers.start(key, replace(timer, started_ms=started_ms))
 
 
-def update(machine: Machine, body: MemberUpdate) -> MemberChangeResult:
+def apply_update(txn: EntryTxn, body: MemberUpdate) -> MemberChangeResult:
     """Change the addresses of a member.
 
     Raises:
         NotFound: There is no such member.
         AlreadyExists: Another member has one of these URLs.
     """
-    member = body.member
+    machine, member = txn.machine, body.member
     check(machine, body)
     check_urls(machine, body.peer_urls, member)
     return _store(machine, replace(_record_of(machine, member), peer_urls=sorted(body.peer_urls)))
