@@ -47,7 +47,7 @@ from coordinator.state.grants.grant_records import (
     waiter_fields,
 )
 from coordinator.state.grants.permits import SERVED_PER_ENTRY
-from coordinator.state.grants.queue import GrantQueue, not_held, waits_for_itself
+from coordinator.state.grants.queue import GrantQueue, waits_for_itself
 from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.kv import Guard
@@ -218,7 +218,7 @@ class LockQueue(GrantQueue):
             held = txn.get(permit_key(self.domain, request))
             if held and (holder := claimed_holder(held, request)):
                 return held, holder.ticket
-        raise not_held(request, held)
+        raise self._not_held(request, held)
 
     def _is_sharer(self, txn: DomainTxn, request: LockAcquire) -> bool:
         """Return whether the request's owner is a shared holder already.

@@ -24,7 +24,6 @@ from coordinator.state.grants.grant_records import (
     PermitHolder,
     PermitTicket,
     PermitWaiter,
-    claimed_holder,
     decode_limit,
     decode_permit_holder,
     decode_ticket,
@@ -38,7 +37,7 @@ from coordinator.state.grants.grant_records import (
 from coordinator.state.grants.queue import GrantQueue
 from coordinator.state.quotas.kinds import size_with
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import Conflict, LimitDiffers, NotHeld, WouldDeadlock
+from coordinator_sdk.errors import Conflict, LimitDiffers, WouldDeadlock
 from coordinator_sdk.protocol.tickets import (
     CANCELLED,
     EXPIRED,
@@ -54,7 +53,7 @@ if TYPE_CHECKING:
     from msgspec import Struct
 
     from coordinator.state.domain import Records
-    from coordinator.state.grants.requests import Claim, OwnerRequest, PermitAcquire, TicketRequest
+    from coordinator.state.grants.requests import OwnerRequest, PermitAcquire, TicketRequest
     from coordinator_sdk.protocol.kv import Guard, KeyValue
     from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreResize
     from coordinator_sdk.protocol.tickets import Named
@@ -76,6 +75,7 @@ class PermitQueue(GrantQueue):
 
     noun = "semaphore"
     _ticket_record = PermitTicket
+    _not_held_text = "permits of {name!r} are not held"
 
     def grant_key(self, claim: OwnerRequest) -> bytes:
         """Return the key of the holder record of the request's owner."""
@@ -130,19 +130,6 @@ class PermitQueue(GrantQueue):
         state = self._enqueue(txn, request, waiter, ticket_key, holds)
         self._store_limit(txn, namespace, name, limit)
         return state
-
-    def _require_holder(self, txn: DomainTxn, request: Claim) -> tuple[KeyValue, str]:
-        """Return the holder record and its ticket, if session, owner and token match."""
-        name, token = request.name, request.token
-        held = txn.get(self.grant_key(request))
-        if held and (holder := claimed_holder(held, request)):
-            return held, holder.ticket
-        raise NotHeld(
-            f"permits of {name!r} are not held with token {token} by this session and owner",
-            name=name,
-            token=token,
-            live_token=held.create_revision if held else 0,
-        )
 
     def cancel(self, txn: DomainTxn, request: TicketRequest, reason: str = "") -> Struct:
         """Cancel a ticket, queued or granted; a ``reason`` stays readable for a while."""

@@ -113,16 +113,6 @@ def _waiters(domain: str, namespace: str, name: str) -> tuple[bytes, bytes]:
     return systemkey.children(namespace, domain, "waiter", name)
 
 
-def not_held(claim: Claim, held: KeyValue | None) -> NotHeld:
-    """Return the error for a request that names another grant than the live one, ``held``."""
-    return NotHeld(
-        f"{claim.name!r} is not held with token {claim.token} by this session and owner",
-        name=claim.name,
-        token=claim.token,
-        live_token=held.create_revision if held else 0,
-    )
-
-
 def waits_for_itself(owner: str, name: str) -> WouldDeadlock:
     """Return the error for an owner that asks for a grant which it already holds or awaits."""
     return WouldDeadlock(f"owner {owner!r} already holds or awaits {name!r}", name=name)
@@ -144,6 +134,8 @@ class GrantQueue:
     """The struct that a queued ticket is stored as."""
     _waits_for_recovery = True
     """Whether requests are queued during the wait after a recovery."""
+    _not_held_text = "{name!r} is not held"
+    """The beginning of the message of `NotHeld`."""
 
     def __init__(self, domain: str, result: Callable[[int, bool], Struct]) -> None:
         self.domain = domain
@@ -441,10 +433,20 @@ class GrantQueue:
 
     def _require_holder(self, txn: DomainTxn, request: Claim) -> tuple[KeyValue, str]:
         """Return the holder record and its ticket, if session, owner and token match."""
-        held = txn.get(self.holder_key(request.namespace, request.name))
+        held = txn.get(self.grant_key(request))
         if held and (holder := claimed_holder(held, request)):
             return held, holder.ticket
-        raise not_held(request, held)
+        raise self._not_held(request, held)
+
+    def _not_held(self, claim: Claim, held: KeyValue | None) -> NotHeld:
+        """Return the error for a request that names another grant than the live one, ``held``."""
+        text = self._not_held_text.format(name=claim.name)
+        return NotHeld(
+            f"{text} with token {claim.token} by this session and owner",
+            name=claim.name,
+            token=claim.token,
+            live_token=held.create_revision if held else 0,
+        )
 
     # ------------------------------------------------------------- timers and ended sessions
 
