@@ -19,7 +19,7 @@ from .._version import __version__
 from ..errors import ConnectFailed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.auth import Login
 from ..protocol.codec import MSGPACK
-from .calls import NO_RETRY, PendingCall, note_failure
+from .calls import note_failure, single_attempt
 from .clock import now
 from .conversation import NEVER
 from .process import generator
@@ -64,11 +64,7 @@ class Authentication:
             answer = _quiet_future()
             greeting: asyncio.Future[HelloResult] = _quiet_future()
             sent_at = now()
-            call = None
-            if proof is not None:
-                call = PendingCall(
-                    proof, proof.decode_answer, mode=NO_RETRY, sink=answer, limit=NEVER
-                )
+            call = None if proof is None else single_attempt(proof, answer, NEVER)
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
             # Other attempts share the conversation, so this one ends only its own calls.
@@ -132,10 +128,7 @@ class Authentication:
             while (proof := await credentials.proof(now(), is_renewal=True)) is not None:
                 answer = _quiet_future()
                 sent_at = now()
-                decode = proof.decode_answer
-                self._conversation.submit(
-                    PendingCall(proof, decode, mode=NO_RETRY, sink=answer, limit=ANSWER_SECONDS_MAX)
-                )
+                self._conversation.submit(single_attempt(proof, answer, ANSWER_SECONDS_MAX))
                 self._connection.wake()
                 is_done = await self._await_proof(proof, answer, sent_at)
                 if is_done or not isinstance(proof, Login):

@@ -124,6 +124,11 @@ def call_for(body: BaseRequest[Any], sink: AnswerSink, limit: float | None = Non
     return PendingCall(body, body.decode_answer, body.is_change, sink, None, limit)
 
 
+def single_attempt(body: BaseRequest[Any], sink: AnswerSink, limit: float | None) -> PendingCall:
+    """Build a call that fails if its connection breaks, instead of being sent again."""
+    return PendingCall(body, body.decode_answer, NO_RETRY, sink, None, limit)
+
+
 class PendingReauth:
     """Calls that were refused until the client authenticates again.
 

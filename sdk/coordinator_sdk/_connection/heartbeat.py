@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from ..protocol.cluster import Ping
 from ..protocol.kv import LeaseKeepAlive
-from .calls import DISCARD, NO_RETRY, PendingCall, RenewalSink, decode_nothing
+from .calls import DISCARD, RenewalSink, single_attempt
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -230,8 +230,7 @@ class Heartbeat:
         self._send_ping(timeout)
 
     def _send_ping(self, timeout: float) -> None:
-        ping = PendingCall(Ping(), decode_nothing, mode=NO_RETRY, sink=DISCARD, limit=2 * timeout)
-        self._conversation.submit(ping)
+        self._conversation.submit(single_attempt(Ping(), DISCARD, 2 * timeout))
 
     def _renew(self, at: float, ahead: float) -> None:
         renewals = self._renewals
@@ -239,8 +238,7 @@ class Heartbeat:
         for start in range(0, len(due), LEASES_PER_RENEWAL):
             leases = due[start : start + LEASES_PER_RENEWAL]
             sink = RenewalSink(renewals, leases, self._now)
-            body = LeaseKeepAlive(leases)
             limit = (renewals.shortest_ttl() or 0.0) / (1 if at < renewals.slow_until else 2)
-            sink.call = PendingCall(body, body.decode_answer, mode=NO_RETRY, sink=sink, limit=limit)
+            sink.call = single_attempt(LeaseKeepAlive(leases), sink, limit)
             self._conversation.submit(sink.call)
             self._last_renewal = sink

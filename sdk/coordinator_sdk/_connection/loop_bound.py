@@ -41,7 +41,6 @@ class LoopBound:
 
     entered_by = "async with"
     renewals: LeaseRenewals
-    _task: asyncio.Task[None] | None
     workers: Any
     """The `Workers` that use this connection; set by the client, as they are a layer above."""
 
