@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from contextvars import ContextVar
 from threading import get_ident
 from typing import TYPE_CHECKING, Any
@@ -193,12 +194,10 @@ async def finish_slots(slots: Collection[Slot], grace: float) -> None:
 async def _wait_while(
     slots: Callable[[], list[Slot]], is_busy: Callable[[Slot], bool], seconds: float
 ) -> None:
-    try:
+    with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             while (busy := next(filter(is_busy, slots()), None)) is not None:
                 await busy.changed()
-    except TimeoutError:
-        pass
 
 
 async def run_in_thread(function: Callable[[], object], name: str) -> None:

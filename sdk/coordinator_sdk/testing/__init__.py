@@ -283,14 +283,11 @@ class CoordinatorProcess:
                 raise ConnectFailed(
                     f"the coordinator exited with status {status}:\n{self.output()}"
                 )
-            try:
-                with _open(f"{self.url}/readyz", 1.0):
-                    answered_at = answered_at or time.monotonic()
-                    # The answer may come from another server that took the port first.
-                    if self._is_serving(answered_at):
-                        return
-            except OSError:
-                pass
+            with contextlib.suppress(OSError), _open(f"{self.url}/readyz", 1.0):
+                answered_at = answered_at or time.monotonic()
+                # The answer may come from another server that took the port first.
+                if self._is_serving(answered_at):
+                    return
             time.sleep(0.02)
         self.kill()
         raise ConnectFailed(f"the coordinator at {self.url} is not ready:\n{self.output()}")

@@ -11,7 +11,6 @@ import tempfile
 import threading
 import time
 from concurrent.futures import Future
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -65,10 +64,7 @@ class VirtualClock:
         self._jump(members, 0)  # so that timers that were just created are scheduled
         while (left_ms := wanted_ms - skipped_ms - int(1000 * (time.monotonic() - began))) > 0:
             renewed = own_clients.renewed_leases([member.url for member in members])
-            due_ms = [
-                member._call(partial(member._member.node.next_due_ms, renewed))
-                for member in members
-            ]
+            due_ms = [member._call(member._member.node.next_due_ms, renewed) for member in members]
             next_ms = min((each for each in due_ms if each is not None), default=left_ms)
             step_ms = min(left_ms, max(next_ms, 1, wanted_ms // STEPS_MAX))
             self._jump(members, step_ms)
@@ -79,7 +75,7 @@ class VirtualClock:
         urls = [member.url for member in members]
         renewed = own_clients.renewed_leases(urls)
         for member in members:
-            member._await(partial(member._member.node.pass_time, duration_ms, renewed))
+            member._await(member._member.node.pass_time, duration_ms, renewed)
         own_clients.pass_time(urls, duration_ms / 1000)
 
 
@@ -107,7 +103,7 @@ def _expire(members: Sequence[EmbeddedCoordinator], leases: list[int]) -> None:
     """Expire leases, or all of them if the list is empty, and notify their clients."""
     urls = [member.url for member in members]
     leader = _leader_of(members)
-    own_clients.end_leases(urls, leader._await(partial(leader._member.node.expire, leases)))
+    own_clients.end_leases(urls, leader._await(leader._member.node.expire, leases))
 
 
 def check_platform() -> None:
@@ -347,19 +343,19 @@ class EmbeddedCoordinator:
         node = self._member.node
         return node.term, node.replica.standing.lead, node.member_id
 
-    def _call(self, work: Callable[[], T]) -> T:
+    def _call(self, work: Callable[..., T], *arguments: object) -> T:
         """Call a function in the coordinator's thread, and return its result."""
 
         async def call() -> T:
-            return work()
+            return work(*arguments)
 
         return self._await(call)
 
-    def _await(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    def _await(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> T:
         """Run a coroutine in the coordinator's thread, and return its result."""
         assert self.is_running, "the coordinator is not running: call start() first"
         assert not self.is_paused, "the coordinator is paused: call resume() first"
-        return asyncio.run_coroutine_threadsafe(work(), self._loop).result()
+        return asyncio.run_coroutine_threadsafe(work(*arguments), self._loop).result()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -488,7 +484,7 @@ def _isolate(members: Sequence[EmbeddedCoordinator], others: Sequence[EmbeddedCo
     urls = frozenset(member._peer_url for member in others)
     for member in members:
         if member.is_running and not member.is_paused:
-            member._call(partial(member._member.node.cut_off, urls))
+            member._call(member._member.node.cut_off, urls)
 
 
 @contextlib.contextmanager

@@ -72,8 +72,7 @@ def pass_time(urls: Collection[str], seconds: float) -> None:
 @contextlib.contextmanager
 def cut_off(client: Client | sync.Client) -> Iterator[None]:
     """Cut a client off for the duration of a ``with``, as if its network were down."""
-    inner: Client = unwrap(client)
-    link = inner._link
+    link: ClusterConnection = unwrap(client)._link
     healed = asyncio.Event()
     attempt: Any = link.connector.try_endpoint
 
@@ -83,12 +82,8 @@ def cut_off(client: Client | sync.Client) -> Iterator[None]:
 
     link.connector.try_endpoint = attempt_after_healing  # type: ignore[method-assign,assignment]
     _cut_off.add(link)
-    _run_in_loop(
-        link,
-        partial(
-            link.abort, ConnectionLost("the test has partitioned this client from the cluster")
-        ),
-    )
+    error = ConnectionLost("the test has partitioned this client from the cluster")
+    _run_in_loop(link, partial(link.abort, error))
     try:
         yield
     finally:

@@ -33,9 +33,7 @@ class HeldSignal:
     drains_workers = True
     """Keeps the workers' own handler from wrapping this one, which would delay it."""
 
-    def __init__(
-        self, on_signal: Callable[[], None], on_caught: Callable[[], None] = lambda: None
-    ) -> None:
+    def __init__(self, on_signal: Callable[[], None], on_caught: Callable[[], None]) -> None:
         """Prepare to catch the signal.
 
         Args:

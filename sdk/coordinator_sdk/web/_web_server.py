@@ -39,7 +39,7 @@ class WebServer:
         self._has_sole_master = self.parent_keeps_listening() and "GUNICORN_PID" not in os.environ
 
     def note_signal(self) -> None:
-        """Record a SIGTERM that the server has not seen yet."""
+        """Record a SIGTERM that the server has not seen yet; this is safe in a signal handler."""
         self._has_signal = True
 
     @property

@@ -384,7 +384,7 @@ def test_a_held_signal_reaches_the_server_when_it_is_passed_on(
             signal.signal(signal.SIGTERM, stop)
         other = asyncio.Event()
         loop.add_signal_handler(signal.SIGUSR1, other.set)
-        with HeldSignal(hold) as held:
+        with HeldSignal(hold, lambda: None) as held:
             os.kill(os.getpid(), signal.SIGTERM)
             await caught.wait()
             os.kill(os.getpid(), signal.SIGTERM)
@@ -408,7 +408,7 @@ async def test_outside_of_the_main_thread_signals_are_left_alone() -> None:
     former = signal.getsignal(signal.SIGTERM)
 
     async def hold() -> Any:
-        with HeldSignal(lambda: None):
+        with HeldSignal(lambda: None, lambda: None):
             return signal.getsignal(signal.SIGTERM)
 
     assert await asyncio.to_thread(asyncio.run, hold()) == former
