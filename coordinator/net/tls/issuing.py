@@ -49,20 +49,14 @@ class Pair:
         )
 
 
-def new_authority(name: str, days: float, now: datetime.datetime | None = None) -> Pair:
+def new_authority(name: str, days: float) -> Pair:
     """Create a self-signed certificate authority.
 
     Args:
         name: Its common name.
         days: Its validity.
-        now: The current time; the system clock by default.
     """
-    key = ec.generate_private_key(ec.SECP256R1())
-    builder = _builder(name, key, days, now).issuer_name(_named(name))
-    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-    builder = builder.add_extension(_key_usage(signs_certificates=True), critical=True)
-    builder = _with_key_identifiers(builder, key, key)
-    return Pair(builder.sign(key, hashes.SHA256()), key)
+    return _issue(name, days, is_authority=True)
 
 
 def new_certificate(
@@ -83,19 +77,11 @@ def new_certificate(
         authority: The issuer; self-signed by default.
         now: The current time; the system clock by default.
     """
-    key = ec.generate_private_key(ec.SECP256R1())
-    signer = authority.key if authority else key
-    issuer = authority.certificate.subject if authority else _named(name)
-    last = authority.certificate.not_valid_after_utc if authority else None
-    builder = _builder(name, key, days, now, last).issuer_name(issuer)
-    builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), True)
-    builder = builder.add_extension(_key_usage(signs_certificates=False), critical=True)
-    builder = builder.add_extension(x509.ExtendedKeyUsage(list(purposes)), critical=False)
+    extensions: list[x509.ExtensionType] = [x509.ExtendedKeyUsage(list(purposes))]
     if hosts:
         alternatives = [_alternative_name(host) for host in dict.fromkeys(hosts)]
-        builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
-    builder = _with_key_identifiers(builder, key, signer)
-    return Pair(builder.sign(signer, hashes.SHA256()), key)
+        extensions.append(x509.SubjectAlternativeName(alternatives))
+    return _issue(name, days, extensions, authority, now, is_authority=False)
 
 
 def read_pair(certificate_pem: bytes, key_pem: bytes) -> Pair:
@@ -114,23 +100,39 @@ def read_pair(certificate_pem: bytes, key_pem: bytes) -> Pair:
     return Pair(certificate, key)  # type: ignore[arg-type]  # keys of certificates can sign
 
 
-def _builder(
+def _issue(
     name: str,
-    key: ec.EllipticCurvePrivateKey,
     days: float,
-    now: datetime.datetime | None,
-    last: datetime.datetime | None = None,
-) -> x509.CertificateBuilder:
+    extensions: Sequence[x509.ExtensionType] = (),
+    authority: Pair | None = None,
+    now: datetime.datetime | None = None,
+    *,
+    is_authority: bool,
+) -> Pair:
+    key = ec.generate_private_key(ec.SECP256R1())
+    signer = authority.key if authority else key
+    subject = _named(name)
     now = now or datetime.datetime.now(datetime.UTC)
     until = now + datetime.timedelta(days=days)
-    return (
+    if authority:
+        until = min(until, authority.certificate.not_valid_after_utc)
+    builder = (
         x509.CertificateBuilder()
-        .subject_name(_named(name))
+        .subject_name(subject)
+        .issuer_name(authority.certificate.subject if authority else subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - BACKDATED)
-        .not_valid_after(min(until, last) if last else until)
+        .not_valid_after(until)
+        .add_extension(x509.BasicConstraints(is_authority, 0 if is_authority else None), True)
+        .add_extension(_key_usage(signs_certificates=is_authority), critical=True)
     )
+    # Verifiers use the key identifiers to build chains.
+    subject_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    authority_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+    for extension in (*extensions, subject_id, authority_id):
+        builder = builder.add_extension(extension, critical=False)
+    return Pair(builder.sign(signer, hashes.SHA256()), key)
 
 
 def _named(name: str) -> x509.Name:
@@ -142,17 +144,6 @@ def _alternative_name(host: str) -> x509.GeneralName:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
         return x509.DNSName(host)
-
-
-def _with_key_identifiers(
-    builder: x509.CertificateBuilder,
-    key: ec.EllipticCurvePrivateKey,
-    signer: CertificateIssuerPrivateKeyTypes,
-) -> x509.CertificateBuilder:
-    """Add the subject and authority key identifiers, which verifiers use to build chains."""
-    subject_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    authority_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
-    return builder.add_extension(subject_id, False).add_extension(authority_id, False)
 
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -81,58 +81,48 @@ def client_port(config: Config) -> TlsPort | None:
     The addresses of ``--listen-metrics-urls`` share them. As in etcd, ``--trusted-ca-file`` alone
     has the effect of ``--client-cert-auth``.
     """
-    files = _key_pair_files(
-        config, "client", config.cert_file, config.key_file, is_auto=config.auto_tls
-    )
+    port = _port(config, "client", config.cert_file, config.key_file, is_auto=config.auto_tls)
     urls = (*config.listen_client_urls, *config.listen_metrics_urls)
-    if files is None or not any(url.startswith("https:") for url in urls):
+    if port is None or not any(url.startswith("https:") for url in urls):
         return None
-    return TlsPort(
-        "client",
-        *files,
+    return replace(
+        port,
         ca_file=config.trusted_ca_file,
         crl_file=config.client_crl_file,
         allowed_hostname=config.client_cert_allowed_hostname,
-        min_version=config.tls_min_version,
-        max_version=config.tls_max_version,
-        suites=config.cipher_suites,
         alpn=ALPN_CLIENTS,
-        is_self_signed=not config.cert_file,
     )
 
 
 def peer_port(config: Config) -> TlsPort | None:
     """Return the files and rules of the peer port; None if peers use no TLS."""
     is_auto = config.peer_auto_tls
-    files = _key_pair_files(
-        config, "peer", config.peer_cert_file, config.peer_key_file, is_auto=is_auto
-    )
-    if files is None:
+    port = _port(config, "peer", config.peer_cert_file, config.peer_key_file, is_auto=is_auto)
+    if port is None:
         return None
-    return TlsPort(
-        "peer",
-        *files,
+    return replace(
+        port,
         ca_file=config.peer_trusted_ca_file,
         crl_file=config.peer_crl_file,
         allowed_cn=config.peer_cert_allowed_cn,
         allowed_hostname=config.peer_cert_allowed_hostname,
-        min_version=config.tls_min_version,
-        max_version=config.tls_max_version,
-        suites=config.cipher_suites,
-        is_self_signed=not config.peer_cert_file,
     )
 
 
-def _key_pair_files(
-    config: Config, name: str, cert: str, key: str, *, is_auto: bool
-) -> tuple[str, str] | None:
-    """Return the paths of certificate and key: those configured, else the self-signed ones."""
-    if cert:
-        return cert, key
-    if not is_auto:
+def _port(config: Config, name: str, cert: str, key: str, *, is_auto: bool) -> TlsPort | None:
+    """Return a port with the shared rules, and the configured or else a self-signed certificate."""
+    if not (cert or is_auto):
         return None
     folder = Path(config.data_dir) / "tls" / name
-    return str(folder / "cert.pem"), str(folder / "key.pem")
+    files = (cert, key) if cert else (str(folder / "cert.pem"), str(folder / "key.pem"))
+    return TlsPort(
+        name,
+        *files,
+        min_version=config.tls_min_version,
+        max_version=config.tls_max_version,
+        suites=config.cipher_suites,
+        is_self_signed=not cert,
+    )
 
 
 def hosts(config: Config, name: str) -> list[str]:
