@@ -8,7 +8,7 @@ import errno
 import logging
 import socket
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
@@ -114,25 +114,21 @@ class Server(uvicorn.Server):
         self, app: Any, serving: Serving, sockets: Sockets, probe_sockets: Sockets = ()
     ) -> None:
         limits = serving.limits
-        settings: dict[str, Any] = {
-            "http": partial(HttpProtocol, serving),
-            "timeout_keep_alive": limits.keep_alive_s,
-            "ws_max_size": limits.text_bytes,
-            "ws_ping_interval": limits.ping_s,
-            "ws_ping_timeout": limits.silence_s,
-            "ws_per_message_deflate": False,
-            "ws": partial(_web_socket, serving),
-        }
         super().__init__(
             uvicorn.Config(
                 app,
+                http=HttpProtocol,
+                ws=cast("Any", partial(_web_socket, serving)),
                 lifespan="off",
                 log_config=None,
                 access_log=False,
                 proxy_headers=False,
                 server_header=False,
-                timeout_graceful_shutdown=1,
-                **settings,
+                timeout_keep_alive=cast("int", limits.keep_alive_s),
+                ws_max_size=limits.text_bytes,
+                ws_ping_interval=limits.ping_s,
+                ws_ping_timeout=limits.silence_s,
+                ws_per_message_deflate=False,
             )
         )
         self._serving = serving
@@ -150,34 +146,23 @@ class Server(uvicorn.Server):
 
     def stop(self) -> None:
         """Ask the server to stop; `until_stopped` returns soon after."""
-        self.should_exit = True
         self._stop.set()
-
-    @contextlib.contextmanager
-    def capture_signals(self) -> Generator[None, None, None]:
-        """Leave signals to the caller."""
-        yield
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Accept connections on every socket."""
         loop = asyncio.get_running_loop()
         await self.on_tick(0)
-
-        def protocol(*, is_for_probes: bool) -> asyncio.Protocol:
-            created = HttpProtocol(self._serving, self.config, self.server_state, {}, loop)
-            created.is_for_probes = is_for_probes
-            return created
-
         self.servers = []
         for listener, credentials, is_for_probes in self._sockets:
-            make = partial(protocol, is_for_probes=is_for_probes)
+            make = partial(
+                HttpProtocol, self._serving, self.config, self.server_state, is_for_probes
+            )
             if credentials is not None:
                 self.servers.append(
                     cast("asyncio.Server", self._tls_listener(make, listener, credentials))
                 )
             else:
                 self.servers.append(await loop.create_server(make, sock=listener, backlog=BACKLOG))
-        self.started = True
 
     def _tls_listener(
         self,
@@ -185,7 +170,7 @@ class Server(uvicorn.Server):
         bound_socket: socket.socket,
         credentials: TlsCredentials,
     ) -> TlsListener:
-        listener = TlsListener(
+        return TlsListener(
             bound_socket,
             credentials,
             lambda: SlicedTransport(make()),
@@ -196,18 +181,14 @@ class Server(uvicorn.Server):
             refuse=lambda reason: raw_error_response(PermissionDenied(reason)),
             warn=lambda text: self._rejection_log.warn(text, time.monotonic()),
         )
-        listener.start()
-        return listener
 
     async def until_stopped(self) -> None:
-        """Serve until `stop` is called, then close all connections gracefully."""
-        await self.main_loop()
-        await self.shutdown()
+        """Serve until `stop` is called, then close all connections gracefully.
 
-    async def main_loop(self) -> None:
-        """Update the date header and send progress to idle watches, until stopped."""
+        Meanwhile, update the date header, reload certificates and send progress to idle watches.
+        """
         ticks = 0
-        while not self.should_exit:
+        while not self._stop.is_set():
             await self.on_tick(0)
             if self._credentials is not None:
                 self._credentials.refresh()
@@ -217,6 +198,7 @@ class Server(uvicorn.Server):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(1.0):
                     await self._stop.wait()
+        await self.shutdown()
 
     async def _send_progress(self) -> None:
         """Send progress notifications to idle watches, in turns with other requests."""

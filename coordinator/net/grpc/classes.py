@@ -46,13 +46,7 @@ class Method(NamedTuple):
 def _definitions(text: str) -> Iterator[tuple[str, list[str]]]:
     """Yield the package and the words of each definition, with continued lines joined."""
     package = ""
-    lines: list[str] = []
-    for line in text.strip().splitlines():
-        if line.startswith(" "):
-            lines[-1] += line
-        else:
-            lines.append(line)
-    for line in lines:
+    for line in text.strip().replace("\n ", " ").splitlines():
         words = line.split()
         if words[0] == "package":
             package = words[1]

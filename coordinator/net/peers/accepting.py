@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from coordinator.net.peers.connection import Ending, PeerConnection, PeerConnections
-from coordinator.net.peers.frames import Kind, ProtocolViolation
+from coordinator.net.peers.frames import Kind
 from coordinator.net.peers.hello import answer, decode_hello, encode_hello, refusal_of_caller
 from coordinator.net.peers.interfaces import PeerHandler, PeerHello, Purpose
 from coordinator.net.peers.log_throttle import LogThrottle
@@ -64,9 +64,7 @@ class Acceptor:
             self.warn(f"a connection from {connection.other} was closed: {connection.detail}")
 
     def _greet(self, connection: PeerConnection, kind: int, body: bytes) -> None:
-        if kind != Kind.HELLO:
-            raise ProtocolViolation("received a frame before the handshake")
-        hello = decode_hello(body)
+        hello = decode_hello(kind, body)
         own = self._handler.hello()
         refusal = refusal_of_caller(hello, self._handler)
         connection.send(Kind.HELLO, encode_hello(answer(own, hello, refusal)))

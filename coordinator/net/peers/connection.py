@@ -232,9 +232,6 @@ class PeerConnections:
         self._all: dict[PeerConnection, None] = {}
         self._empty: asyncio.Future[None] | None = None
 
-    def __len__(self) -> int:
-        return len(self._all)
-
     def add(self, connection: PeerConnection) -> None:
         """Register a connection; it is aborted at once if the registry is closed."""
         self._all[connection] = None

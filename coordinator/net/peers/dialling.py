@@ -134,9 +134,7 @@ class Dialler:
         greeting: asyncio.Future[PeerHello] = asyncio.get_running_loop().create_future()
 
         def take(kind: int, body: bytes) -> None:
-            if kind != Kind.HELLO:
-                raise ProtocolViolation("received a frame before the handshake")
-            answer = decode_hello(body)
+            answer = decode_hello(kind, body)
             connection.on_frame = on_frame
             connection.allow_large_frames()
             if not greeting.done():

@@ -133,14 +133,9 @@ class IncomingLinks:
         link = self._links.get(lost.member)
         if link and link[1].incarnation == lost.incarnation:
             return  # the same process has reconnected
-        others = [
-            incarnation
-            for incarnation in incarnations
-            if incarnation not in (None, lost.incarnation)
-        ]
         if incarnations and all(incarnation is None for incarnation in incarnations):
             self._process_died(lost.member, "all its addresses refuse connections")
-        elif lost.incarnation not in incarnations and any(others):
+        elif lost.incarnation not in incarnations and any(incarnations):
             self._process_died(lost.member, "another process answers at its addresses")
 
     async def _incarnation(self, url: str, hello: PeerHello) -> int | None:

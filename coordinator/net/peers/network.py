@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import random
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +23,7 @@ from coordinator.net.peers.incoming import IncomingLinks
 from coordinator.net.peers.interfaces import PeerHandler, Purpose
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.listening import BACKLOG, bind, cannot_listen
+from coordinator.net.peers.log_throttle import logger
 from coordinator.net.peers.outgoing import MemberDialler, OutgoingLink
 from coordinator.net.peers.snapshot_in import IncomingSnapshots
 from coordinator.net.peers.snapshot_out import OutgoingSnapshot
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from coordinator.net.tls.credentials import TlsCredentials
 
 _MESSAGE = int(Kind.MESSAGE)
-_log = logging.getLogger("coordinator.transport")
 
 
 class StreamNetwork:
@@ -157,12 +156,12 @@ class StreamNetwork:
         try:
             await self._open_ports()
         except CannotListenForPeers as error:
-            _log.error("no other member can connect until this one is restarted: %s", error)
+            logger.error("no other member can connect until this one is restarted: %s", error)
 
     def _tls_listener(self, bound_socket: socket.socket) -> TlsListener:
         assert self.credentials, "an https address needs credentials"
         assert self._acceptor
-        listener = TlsListener(
+        return TlsListener(
             bound_socket,
             self.credentials,
             self._acceptor.protocol,
@@ -171,8 +170,6 @@ class StreamNetwork:
             backlog=BACKLOG,
             warn=self._acceptor.warn,
         )
-        listener.start()
-        return listener
 
     def _take_link(self, connection: PeerConnection, hello: Any) -> None:
         assert self._incoming
@@ -328,7 +325,7 @@ class StreamNetwork:
 
         connection, answer = await self._dialler.dial(url, hello, take)
         try:
-            if problem := answer.refusal or problem_of_answer(answer, 0):
+            if problem := problem_of_answer(answer, 0):
                 raise PeerRefused(problem)
             connection.on_end = description.cancel
             if not connection.is_open and not description.done():

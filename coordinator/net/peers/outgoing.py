@@ -76,8 +76,7 @@ class MemberDialler:
             self._refusals = self._refusals + 1 if isinstance(error, ConnectionsRefused) else 0
             raise
         self._refusals = 0
-        problem = answer.refusal or problem_of_answer(answer, self.member)
-        if problem := problem or self.handler.admit(answer):
+        if problem := problem_of_answer(answer, self.member) or self.handler.admit(answer):
             connection.abort()
             raise PeerRefused(problem)
         if not connection.is_open:
@@ -94,13 +93,10 @@ class MemberDialler:
             PeerUnreachable: No URL answers.
             PeerRefused: The member refused our hello, or we refused its answer.
         """
-        error = PeerUnreachable(f"member {self.member:x} has no known address")
-        for _ in self.urls:
-            try:
+        for _ in self.urls[1:]:
+            with contextlib.suppress(PeerUnreachable):
                 return await self.connect(purpose, on_frame)
-            except PeerUnreachable as unreachable:
-                error = unreachable
-        raise error
+        return await self.connect(purpose, on_frame)
 
 
 class Backoff:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -61,13 +62,8 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
     metrics.section = "Other members"
     local = ("Local", f"{own:x}")
 
-    def counted(label: str, field: str) -> Callable[[], list[Sample]]:
-        def samples() -> list[Sample]:
-            return [
-                (((label, f"{link.member:x}"),), getattr(link.traffic, field)) for link in links()
-            ]
-
-        return samples
+    def counted(label: str, field: str) -> list[Sample]:
+        return [(((label, f"{link.member:x}"),), getattr(link.traffic, field)) for link in links()]
 
     metrics.gauge(
         "etcd_network_active_peers",
@@ -86,7 +82,7 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
         ("To",),
     )
     for name, help, label, field in _COUNTERS:
-        metrics.counter(name, help, counted(label, field), (label,))
+        metrics.counter(name, help, partial(counted, label, field), (label,))
 
 
 _COUNTERS: Final = (

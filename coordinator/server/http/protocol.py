@@ -52,21 +52,22 @@ class _Flow(FlowControl):
 class HttpProtocol(HttpAdapter):
     """One HTTP connection to a member.
 
-    Attributes:
+    Args:
+        serving: The state that all connections share.
+        config: uvicorn's settings.
+        server_state: uvicorn's registry of connections and tasks.
         is_for_probes: Whether the listening address only serves health, version and metrics.
     """
-
-    is_for_probes = False
 
     def __init__(
         self,
         serving: Serving,
         config: UvicornConfig,
         server_state: ServerState,
-        app_state: dict[str, Any],
-        _loop: asyncio.AbstractEventLoop | None = None,
+        is_for_probes: bool,
     ) -> None:
-        super().__init__(serving.limits, config, server_state, app_state, _loop)
+        super().__init__(serving.limits, config, server_state, {})
+        self._is_for_probes = is_for_probes
         self._serving = serving
         self._address = ""
         self._slot: ConnectionSlot | None = None
@@ -157,7 +158,7 @@ class HttpProtocol(HttpAdapter):
             return
         if self._first_bytes is not None:
             data = self._first_bytes + data
-            if not self.is_for_probes and PREFACE.startswith(data[: len(PREFACE)]):
+            if not self._is_for_probes and PREFACE.startswith(data[: len(PREFACE)]):
                 self._first_bytes = data
                 if len(data) >= len(PREFACE):
                     self._handle_http2(data)
@@ -187,7 +188,7 @@ class HttpProtocol(HttpAdapter):
         )
         if refusal is not None:
             self._stop_parser(refusal)
-        if self.is_for_probes and not is_probed(self.url.partition(b"?")[0]):
+        if self._is_for_probes and not is_probed(self.url.partition(b"?")[0]):
             self._stop_parser(NotFound("this address only serves health, version and metrics"))
 
     def on_body(self, body: bytes) -> None:

@@ -372,7 +372,7 @@ class MemoryNetwork:
         if link.is_broken:
             self._dialled_in_vain(member, attempt)
             return
-        refusal = reply.refusal or problem_of_answer(reply, member) or self.handler.admit(reply)
+        refusal = problem_of_answer(reply, member) or self.handler.admit(reply)
         if refusal:
             link.source_ended(is_silent=False)
             if self._refusals.get(member) != refusal:

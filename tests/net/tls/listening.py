@@ -62,7 +62,6 @@ class ListeningPort:
             warn=self.warnings.append,
             **self.options,
         )
-        self.listener.start()
 
     def context(self, *purposes: Any, name: str = "alice") -> ssl.SSLContext:
         """Make the context of a client with a certificate."""
