@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -76,8 +75,6 @@ if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
 
     from coordinator.node.node import Node
-
-logger = logging.getLogger("coordinator.app")
 
 _RAW_PATHS = ("/v1/kv", "/v1/watch")
 """Below these prefixes, path and query may contain any bytes; elsewhere they must be UTF-8."""
@@ -253,6 +250,7 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     drop_tracebacks(error)
     reply_error: CoordinatorError
+    headers = dict(error.headers or {})
     if error.status_code == 404 and request.scope["path"] == WEBSOCKET_PATH:
         reply_error = NotFound(
             f"{WEBSOCKET_PATH} accepts only WebSocket connections; use a WebSocket client, and let "
@@ -269,18 +267,17 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
             "see /docs or /openapi.json for the available routes"
         )
     elif error.status_code == 405:
+        headers["allow"] = _allowed_methods(request)
         reply_error = InvalidRequest(
             f"method: {request.method[:20]} is not allowed for this route, which accepts "
-            f"{_allowed_methods(request)}; see /docs for the available routes",
+            f"{headers['allow']}; see /docs for the available routes",
             field="method",
         )
     else:
         reply_error = InvalidRequest(str(error.detail), field="body")
     answer = answer_error(reply_error)
     answer.status_code = error.status_code
-    answer.headers.update(error.headers or {})
-    if error.status_code == 405:
-        answer.headers["allow"] = _allowed_methods(request)
+    answer.headers.update(headers)
     return answer
 
 

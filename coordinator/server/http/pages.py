@@ -56,20 +56,12 @@ _TYPES = {
 }
 
 
-def dashboards_folder() -> Path | None:
-    """Find the dashboards: beside this package in a wheel, or in the checkout."""
-    package = Path(coordinator.__file__).resolve().parent
-    for folder in (package / "_dashboards", package.parent / "dashboards"):
-        if folder.is_dir():
-            return folder
-    return None
-
-
 def _built_folder(name: str) -> Path | None:
     """Find a built site; if it is missing, the placeholder page that says how to build it."""
-    dashboards = dashboards_folder()
-    if dashboards is None:
-        return None
+    package = Path(coordinator.__file__).resolve().parent
+    dashboards = package / "_dashboards"
+    if not dashboards.is_dir():  # This is a checkout, and not a wheel.
+        dashboards = package.parent / "dashboards"
     for folder in (dashboards / name / "dist", dashboards / "plain"):
         if (folder / "index.html").is_file():
             return folder

@@ -57,7 +57,9 @@ class Shortcut:
         """
         scope: Any = cycle.scope
         request: Any = self._cache.request_of(scope) if scope["method"] == "GET" else None
-        if request is None or self._is_traced(scope) or (caller := self._identify(scope)) is None:
+        if request is None or b"traceparent" in dict(scope["headers"]):
+            return False
+        if (caller := self._identify(scope)) is None:
             return False
         # A serializable read is answered at once; pipelined ones must not all run in one turn.
         later = asyncio.get_running_loop().call_soon if request.serializable else self._node.soon
@@ -73,9 +75,6 @@ class Shortcut:
             dispatcher = self._serving.dispatcher
             ListRead(dispatcher, self._cache, caller, request, scope["headers"], done).start()
         return True
-
-    def _is_traced(self, scope: Scope) -> bool:
-        return b"traceparent" in dict(scope["headers"])
 
     def _identify(self, scope: Scope) -> Caller | None:
         """Identify the caller by the applied state; None unless it has a valid credential."""
