@@ -137,6 +137,7 @@ class Server(uvicorn.Server):
         self._credentials = next(
             (credentials for _, credentials, _ in self._sockets if credentials is not None), None
         )
+        """The credentials of all TLS sockets; only these are reloaded."""
         if self._credentials is not None:
             serving.credentials.append(self._credentials)
         self._rejection_log = LogThrottle(
@@ -158,21 +159,17 @@ class Server(uvicorn.Server):
                 HttpProtocol, self._serving, self.config, self.server_state, is_for_probes
             )
             if credentials is not None:
-                self.servers.append(
-                    cast("asyncio.Server", self._tls_listener(make, listener, credentials))
-                )
+                self.servers.append(cast("asyncio.Server", self._tls_listener(make, listener)))
             else:
                 self.servers.append(await loop.create_server(make, sock=listener, backlog=BACKLOG))
 
     def _tls_listener(
-        self,
-        make: Callable[[], asyncio.Protocol],
-        bound_socket: socket.socket,
-        credentials: TlsCredentials,
+        self, make: Callable[[], asyncio.Protocol], bound_socket: socket.socket
     ) -> TlsListener:
+        assert self._credentials is not None
         return TlsListener(
             bound_socket,
-            credentials,
+            self._credentials,
             lambda: SlicedTransport(make()),
             handshake_s=self._serving.limits.header_s,
             pending_max=self._serving.limits.handshakes,

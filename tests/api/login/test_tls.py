@@ -17,6 +17,7 @@ from coordinator_sdk.protocol.codec import MSGPACK
 from tests.support.certificates import Authority
 from tests.support.member import running
 from tests.support.raw_clients import Raw, Socket
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio]
 
@@ -54,6 +55,23 @@ async def test_https_beside_http(tmp_path: Path) -> None:
             socket = Socket(inner, MSGPACK)
             await socket.greet()
             await socket.call(Ping())
+
+
+async def test_a_reloaded_certificate_is_served_on_the_probe_address(tmp_path: Path) -> None:
+    """The addresses for clients and for probes both switch to a replaced certificate."""
+    certificate, key = Authority(tmp_path).issue("member")
+    async with running(
+        tmp_path / "data",
+        listen_client_urls=("http://127.0.0.1:0", "https://127.0.0.1:0"),
+        listen_metrics_urls=("https://127.0.0.1:0",),
+        cert_file=certificate,
+        key_file=key,
+    ) as member:
+        successor = Authority(tmp_path, "successor")
+        successor.issue("member")
+        await until(lambda: member.serving.credentials[0].reloads, interval=0.01)
+        context = ssl.create_default_context(cafile=successor.file)
+        assert [await get_health(port, context) for port in member.ports[1:]] == [200, 200]
 
 
 async def test_a_required_client_certificate_is_enforced(tmp_path: Path) -> None:
