@@ -9,7 +9,7 @@ from tests.shape.purity import impurities
 from tests.shape.source import PRODUCT, ROOT, files, pure_sources, sources
 
 RELEASED_LOGGERS = {
-    *("coordinator", "coordinator.api", "coordinator.app", "coordinator.audit"),
+    *("coordinator", "coordinator.api", "coordinator.audit"),
     *("coordinator.credentials", "coordinator.discovery", "coordinator.etcd", "coordinator.node"),
     *("coordinator.node.comparison", "coordinator.node.peers", "coordinator.node.rebuild"),
     *("coordinator.node.snapshots", "coordinator.node.stall", "coordinator.schedules"),
