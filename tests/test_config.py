@@ -34,7 +34,7 @@ def test_defaults_are_valid() -> None:
     config = resolve({}, {})
     assert rules.problems(config) == []
     assert config.listen_client_urls == config.advertise_client_urls == ("http://127.0.0.1:2379",)
-    assert (config.heartbeat_interval_ms, config.election_timeout_ms) == (100, 1000)
+    assert (config.heartbeat_interval, config.election_timeout) == (100, 1000)
     assert config.data_dir == "default.coordinator"
     assert config.quota_backend_bytes == 2 << 30
     assert config.auto_compaction_age_ms == 3_600_000

@@ -39,9 +39,7 @@ class MemoryNode:
         self.traffic = Traffic()
         self.on_refusal: list[Any] = []
         self.refusal = None
-        self.config = SimpleNamespace(
-            election_timeout_ms=1000, data_dir="/nonexistent", dns_zones=()
-        )
+        self.config = SimpleNamespace(election_timeout=1000, data_dir="/nonexistent", dns_zones=())
         self.cluster = SimpleNamespace(
             leader_watch=SimpleNamespace(on_lost=[], on_found=[], leaderless_ms=0)
         )

@@ -64,7 +64,7 @@ class LeaseService(EtcdService):
         if m.TTL > TTL_SECONDS_MAX:
             raise etcd_error(TTL_TOO_LARGE)
         # A lease must outlive an election: like etcd, raise its TTL to 1.5 election timeouts.
-        ttl_s_min = -(-3 * self.node.config.election_timeout_ms // 2000)
+        ttl_s_min = -(-3 * self.node.config.election_timeout // 2000)
         return LeaseGrant(max(m.TTL, ttl_s_min) * 1000, m.ID)
 
     def _granted(self, revision: int, result: LeaseGrantResult) -> bytes:
