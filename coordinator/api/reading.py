@@ -299,7 +299,8 @@ async def filled(node: Node, result: RangeResult | PendingRange) -> RangeResult:
     """
     if isinstance(result, RangeResult):
         return result
-    return result.fill(await node.old_values([position[1:] for position in result.missing]))
+    values = await node.old_values([position[1:] for position in result.missing])
+    return result.fill(values, node.keyspace.compact_revision)
 
 
 async def past_view(node: Node, ranges: list[KeyRange], revision: int) -> PastView:
