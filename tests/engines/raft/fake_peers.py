@@ -73,7 +73,7 @@ class One:
         self.failures: list[BaseException] = []
         self.turns: list[None] = []
         self.book = Book()
-        parts = "forwarding keepalive sender receiver statuses comparison rebuild relay"
+        parts = "forwarding keepalive sender receiver rebuild relay"
         others: dict[str, Any] = dict.fromkeys(parts.split(), self.book)
         self.peers = Peers(
             identity=MemberIdentity(member_id=1, directory_id=11, cluster_id=CLUSTER),
@@ -83,6 +83,7 @@ class One:
             network=self.network,  # type: ignore[arg-type]
             outbox=self.outbox,
             own_urls=("http://127.0.0.1:1",),
+            route=lambda member, parts: None,
             is_idle=lambda: False,
             schedule=lambda: self.turns.append(None),
             on_refused=self.refusals.append,
