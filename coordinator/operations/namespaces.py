@@ -7,7 +7,7 @@ from heapq import merge
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.checks import INT64_MAX, check_between, check_name
+from coordinator.api.checks import check_name
 from coordinator.api.field_rules import invalid
 from coordinator.api.registry import Change, ListQuery, Operation
 from coordinator.api.route import Route
@@ -71,8 +71,6 @@ def _check_add(request: NamespaceAdd) -> None:
             f"must be at most {TEAM_BYTES_MAX} bytes, because its role names are derived from it",
         )
     check_name("prefix", request.prefix or folder_name(request.namespace))
-    for field in ("max_bytes", "max_objects"):
-        check_between(field, getattr(request, field) or 0, 0, INT64_MAX)
 
 
 def _items(node: Node, view: View, request: NamespaceList) -> Iterator[list[NamespaceInfo]]:
