@@ -128,7 +128,7 @@ class GroupQueue(GrantQueue):
                 name=request.name,
                 token=request.token,
             )
-        self._remove_member(txn, request.namespace, request.name, ticket)
+        _Roster(txn, request.namespace, request.name).remove(ticket)
         return GroupResult(txn.revision)
 
     def remove(self, txn: DomainTxn, request: GroupRemove) -> Struct:
@@ -142,7 +142,7 @@ class GroupQueue(GrantQueue):
             return GroupResult(txn.revision - 1, changed=False)
         if reason:
             _release_parts(txn, namespace, name, ticket, reason)
-        session = self._remove_member(txn, namespace, name, ticket)
+        session = _Roster(txn, namespace, name).remove(ticket)
         if reason:
             self._end_ticket(txn, namespace, name, ticket, RELEASED, reason, session)
         return GroupResult(txn.revision)
@@ -222,14 +222,7 @@ class GroupQueue(GrantQueue):
         elif kind in ("holder", "standby"):  # Not the records of what the member was waiting for.
             ticket = decode_holder(record.value).ticket
             if txn.get(self.ticket_key(namespace, name, ticket)) is not None:
-                self._remove_member(txn, namespace, name, ticket)
-
-    def _remove_member(self, txn: DomainTxn, namespace: str, name: str, ticket: str) -> int:
-        """Remove a member and reassign its rank; return its session."""
-        roster = _Roster(txn, namespace, name)
-        place = roster.place(ticket)
-        roster.remove(ticket, place)
-        return place.session
+                _Roster(txn, namespace, name).remove(ticket)
 
 
 def _release_parts(txn: DomainTxn, namespace: str, name: str, ticket: str, reason: str) -> None:
@@ -315,14 +308,14 @@ class _Roster:
         self.count.members += 1
         self._begin_generation()
 
-    def remove(self, ticket: str, place: MemberTicket) -> None:
-        """Remove a member, and reassign its rank."""
-        txn = self._txn
+    def remove(self, ticket: str) -> int:
+        """Remove a member and reassign its rank; return its session."""
+        txn, place = self._txn, self.place(ticket)
         txn.delete(model.member_key(*self._group_name, place))
         txn.delete(self._key("ticket", ticket))
         if place.rank == RESERVE:
             txn.delete(self._key("reserve", place.order))
-            return
+            return place.session
         namespace, name = self._group_name
         reserve = txn.scan(*systemkey.children(namespace, model.DOMAIN, "reserve", name), limit=1)
         if reserve:
@@ -335,6 +328,7 @@ class _Roster:
             if place.rank != self.count.members:
                 self._move(last.value.decode(), place.rank)
         self._begin_generation()
+        return place.session
 
     def _move(self, ticket: str, rank: int) -> None:
         """Move a member to another rank, with a new token: its guards were for the old rank."""

@@ -238,9 +238,7 @@ class BudgetQueue(PermitQueue):
     def charge(self, txn: DomainTxn, request: LimitCharge) -> Struct:
         """Deduct units that were used without a batch; waiters wait until the debt is paid off."""
         namespace, name = request.namespace, request.name
-        budget = self._limit(txn, namespace, name) or LimitRecord(
-            _BY_CLIENTS, request.burst, 0, request.rate, request.per_ms, request.burst
-        )
+        budget = self._limit(txn, namespace, name) or _new_limit(request)
         units = min(request.units, budget.limit + UNITS_MAX)  # Keeps the idle timer within 64 bits.
         if units <= 0:
             return self._result(txn.revision - 1, False)
@@ -301,9 +299,7 @@ class BudgetQueue(PermitQueue):
         """Set rate and burst, and grant the waiters for which there are enough units now."""
         namespace, name = request.namespace, request.name
         pace = request.rate, request.per_ms, request.burst
-        budget = self._limit(txn, namespace, name) or LimitRecord(
-            _BY_CLIENTS, request.burst, 0, *pace
-        )
+        budget = self._limit(txn, namespace, name) or _new_limit(request)
         if not budget.named and budget.pace == pace:
             return self._result(txn.revision - 1, False)
         if txn.get(self.limit_key(namespace, name)) is None:
@@ -352,7 +348,7 @@ class BudgetQueue(PermitQueue):
         if txn.format >= features.LIMIT_CATCH_UP and (budget is None or budget.named):
             check_rate(*pace, request.units)  # Only a resize can allow more than the named burst.
         if budget is None:
-            return LimitRecord(_BY_CLIENTS, request.burst, 0, *pace)
+            return _new_limit(request)
         details = {
             "name": name,
             "limit": budget.rate,  # Every `LimitDiffers` has this detail.
@@ -390,6 +386,10 @@ class BudgetQueue(PermitQueue):
         store_record(txn, due_key(namespace, name), b"" if is_due else None)
         if not has_waiters and not limit.taken:  # Else the timer is set when the last batch ends.
             txn.set_timer(key, limit.full_in_ms())
+
+
+def _new_limit(request: LimitTake | LimitCharge | LimitResize) -> LimitRecord:
+    return LimitRecord(_BY_CLIENTS, request.burst, 0, request.rate, request.per_ms, request.burst)
 
 
 def _describe_rate(rate: int, per_ms: int, burst: int) -> str:

@@ -123,7 +123,7 @@ class Refills:
             return 0
         # Time beyond a full bucket would pay for units that are used while this is proposed.
         idle_ms = min(timers.elapsed_ms - timer.counted_from_ms, timer.duration_ms)
-        if not view.scan(*BUDGETS.waiters(namespace, name), limit=1):
+        if BUDGETS.first_waiter(view, namespace, name) is None:
             return idle_ms
         # A waiter has come first. Refills of a limit in use do not restart its timer, so the timer
         # counts only if the level is unchanged. The wall clock can only lower the result.
@@ -143,6 +143,6 @@ class Refills:
             return False
         if budget.term != term or budget.used * BURST_PARTS >= budget.burst:
             return True
-        waiters = view.scan(*BUDGETS.waiters(namespace, name), limit=1)
+        first = BUDGETS.first_waiter(view, namespace, name)
         budget.refill(term, now_ms)
-        return not waiters or budget.free >= decode_waiter(waiters[0].value).permits
+        return first is None or budget.free >= decode_waiter(first.value).permits

@@ -29,7 +29,7 @@ class LockView(GrantView[LockInfo, LockHolder]):
     def ranges(self, namespace: str, name: str) -> list[tuple[bytes, bytes]]:
         """Return the ranges of the records that `show` reads."""
         return [
-            systemkey.children(namespace, LOCKS.domain, "holder", name),
+            LOCKS.holders(namespace, name),
             LOCKS.waiters(namespace, name),
             blocked(LOCKS.domain, namespace, name),
         ]
@@ -39,7 +39,7 @@ class LockView(GrantView[LockInfo, LockHolder]):
         info = super().show(records, namespace, name)
         if info.holder is not None and not info.holder.session:  # The marker of a shared lock.
             info.holders = []
-            sharers = self.ranges(namespace, name)[0]
+            sharers = LOCKS.holders(namespace, name)
             for record in records.scan(*sharers, limit=WAITERS_SHOWN_MAX + 1):
                 self._add_holder(info, record)
             self._sort_holders(info)

@@ -96,9 +96,8 @@ class StuckLocks:
         queue = LOCKS.waiters(namespace, name)
         if view.scan(*queue, limit=1):
             requested_ms = now_ms
-        holders = systemkey.children(namespace, LOCKS.domain, "holder", name)
         # A shared lock begins with a marker record, which has no lease.
-        records = view.scan(*holders, limit=2)
+        records = view.scan(*LOCKS.holders(namespace, name), limit=2)
         held = [record for record in records if record.lease]
         if not held or now_ms - requested_ms > RECENT_MS or len(self._stuck) >= FINDINGS_MAX:
             return

@@ -27,9 +27,8 @@ _ACQUIRE = allowed("lock:acquire", also_on="also")
 
 def is_free(txn: DomainTxn, namespace: str, name: str) -> bool:
     """Return whether a lock has neither a holder nor a waiter."""
-    return txn.get(LOCKS.holder_key(namespace, name)) is None and not txn.scan(
-        *LOCKS.waiters(namespace, name), limit=1
-    )
+    held = txn.get(LOCKS.holder_key(namespace, name))
+    return held is None and LOCKS.first_waiter(txn, namespace, name) is None
 
 
 def apply_txn(txn: DomainTxn, request: LockTxn) -> TxnResult:
