@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from .. import _green
 from .._base.waiting import SLICE_SECONDS, join_in_slices
+from .._connection.calls import note_failure
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
 from .log_queue import LogQueue
@@ -295,12 +296,8 @@ class Background:
             return
         task = self.loop.create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._forget)
-
-    def _forget(self, task: asyncio.Task[Any]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled():
-            task.exception()
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(note_failure)
 
     # ------------------------------------------------------------- cleanup of dropped objects
 

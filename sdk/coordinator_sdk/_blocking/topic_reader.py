@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from ..protocol.topics import TopicMessage
 from ..topics import _reader
 from .streams import SyncReceives
-from .wrappers import Attribute, arguments_of, bind_call, documented_like
+from .wrappers import Attribute, arguments_of, bind_call, blocking, documented_like
 
 if TYPE_CHECKING:
     from ..protocol.topics import TopicGap
@@ -22,6 +21,7 @@ class TopicReader(SyncReceives[TopicMessage]):
     checkpoints = Attribute(dict[str, dict[str, Any]])
     stands_still = Attribute(bool)
     closed = Attribute(bool)
+    remove = blocking(_reader.TopicReader.remove, must_finish=True)
 
     @property
     def gaps(self) -> list[TopicGap]:
@@ -35,12 +35,6 @@ class TopicReader(SyncReceives[TopicMessage]):
         add = bind_call(_reader.TopicReader.add, self, args, options)
         self._factory = None  # A forked child would get an empty reader, and wait forever.
         self._portal.run(add)
-
-    @documented_like(_reader.TopicReader.remove)
-    def remove(self, pattern: str) -> dict[str, Any] | None:
-        """See the asynchronous method."""
-        inner: _reader.TopicReader = self._inner
-        return self._portal.run(partial(inner.remove, pattern), must_finish=True)
 
     def _keep_undelivered(self, item: TopicMessage) -> None:
         """Return a message to its pattern, so that `remove` and `checkpoints` account for it."""

@@ -65,13 +65,12 @@ class DocumentType(Generic[T]):
             raise InvalidRequest(
                 f"{field}: {self.name} cannot be decoded from JSON: {error}", field=field
             ) from None
-        if _reads_objects(self._decode):
-            return
-        raise InvalidRequest(
-            f"{field}: expected a dataclass, a pydantic model, a msgspec.Struct or a dict, "
-            f"got {self.name}",
-            field=field,
-        )
+        if not _reads_objects(self._decode):
+            raise InvalidRequest(
+                f"{field}: expected a dataclass, a pydantic model, a msgspec.Struct or a dict, "
+                f"got {self.name}",
+                field=field,
+            )
 
     def read(self, document: dict[str, Any]) -> T:
         """Convert a document to an instance of the model.
