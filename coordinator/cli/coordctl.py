@@ -37,11 +37,11 @@ from coordinator.cli.cluster import (
 from coordinator.cli.command import CommandSet, Context, Parser
 from coordinator.cli.domain_commands import DOMAIN_COMMANDS
 from coordinator.cli.domains import config, consumer, run, session
-from coordinator.cli.errors import BAD_CONNECTION, CommandError, UsageError
+from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.global_flags import context_of
 from coordinator.cli.keys import kv, lease, txn, watch
 from coordinator.storage.errors import StorageError
-from coordinator_sdk import ConnectFailed, CoordinatorError
+from coordinator_sdk import CoordinatorError
 from coordinator_sdk.protocol.cluster import PROTOCOL_VERSION
 
 if TYPE_CHECKING:
@@ -133,8 +133,6 @@ def main(argv: Sequence[str] | None = None) -> int:
             usage_line = context.flags.usage_line
             return _fail(str(error), error.status, words, _usage_hint(context), usage_line)
         return _fail(str(error), error.status, words, error.hint)
-    except ConnectFailed as error:
-        return _fail(errors.message_of(error), BAD_CONNECTION, words)
     except (CoordinatorError, StorageError) as error:
         message = errors.message_of(error, words)
         return _fail(message, errors.status_of(error), words, errors.hint(error))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
-from coordinator_sdk import InvalidRequest, PermissionDenied, Unauthenticated
+from coordinator_sdk import ConnectFailed, InvalidRequest, PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN, ROOT_USER_MISSING
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ def message_of(error: Exception, words: Sequence[str] = ()) -> str:
 
 def status_of(error: Exception) -> int:
     """Return the exit code for an error."""
-    if _is_refused_login(error):
+    if isinstance(error, ConnectFailed) or _is_refused_login(error):
         return BAD_CONNECTION
     is_bad_tls_file = isinstance(error, InvalidRequest) and error.details.get("field") in _FLAGS
     return BAD_ARGUMENTS if is_bad_tls_file else ERROR

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 LEAVE_SECONDS = 1.0
 TITLES = ("INSTANCE", "ADDRESS", "STATUS", "SINCE", "ZONE", "VERSION", "WEIGHT", "TAGS")
+_NEED_PROCESS = ("ttl", "check", "every", "failures", "successes")
+"""The options of a registration that a permanent instance does not have."""
 
 
 def add(command_set: CommandSet) -> None:
@@ -197,25 +199,27 @@ async def register(context: Context) -> int | None:
     args = context.arguments_and_command(2) if has_command else context.arguments(2, 2)
     host, port = split_address(args[1])
     options = registration_options(flags)
-    if flags.permanent:
-        if len(args) > 2 or flags.check is not None:
-            raise UsageError(
-                "--permanent exits immediately, so it cannot run a command or --check; use "
-                "--probe instead"
-            )
-        options["instance"] = flags.instance or args[1]
-        await _register_permanently(context, args[0], host, port, options)
-        return None
-    async with context.client() as client:
-        registration = await client.services.register(
-            args[0], address=host, port=port, status=flags.status, probe=probe_of(flags), **options
+    if flags.permanent and (len(args) > 2 or flags.check is not None):
+        raise UsageError(
+            "--permanent exits immediately, so it cannot run a command or --check; use "
+            "--probe instead"
         )
+
+    def confirm(instance: str) -> None:
+        line = f"instance {output.clean(instance)} registered"
+        output.answer(context, {"service": args[0], "instance": instance}, line)
+
+    async with context.client() as client:
+        options |= {"address": host, "port": port, "status": flags.status, "probe": probe_of(flags)}
+        if flags.permanent:
+            options = {name: value for name, value in options.items() if name not in _NEED_PROCESS}
+            options["instance"] = flags.instance or args[1]
+            result = await client.services.register_permanent(args[0], **options)
+            confirm(result.instance)
+            return None
+        registration = await client.services.register(args[0], **options)
         async with registration:
-            output.answer(
-                context,
-                {"service": args[0], "instance": registration.instance},
-                f"instance {output.clean(registration.instance)} registered",
-            )
+            confirm(registration.instance)
             if len(args) > 2:
                 async with Child.supervised(
                     args[2:],
@@ -229,23 +233,6 @@ async def register(context: Context) -> int | None:
             if registration.status != DRAINING:
                 await registration.drain()
     return None
-
-
-async def _register_permanently(
-    context: Context, service: str, host: str, port: int, options: dict[str, Any]
-) -> None:
-    described = ("instance", "tags", "metadata", "zone", "version", "weight")
-    async with context.client() as client:
-        result = await client.services.register_permanent(
-            service,
-            address=host,
-            port=port,
-            status=context.flags.status,
-            probe=probe_of(context.flags),
-            **{name: options[name] for name in described},
-        )
-    line = f"instance {output.clean(result.instance)} registered"
-    output.answer(context, {"service": service, "instance": result.instance}, line)
 
 
 async def deregister(context: Context) -> None:

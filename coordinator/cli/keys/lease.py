@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import re
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import fields, output
 from coordinator.cli.errors import BAD_CONNECTION, CommandError, UsageError
@@ -49,18 +49,19 @@ async def grant(context: Context) -> None:
             raise CommandError(f"failed to grant lease ({error})") from error
         ttl = round(lease.ttl)
         line = f"lease {lease.id:016x} granted with TTL({ttl}s)"
-        _print_ttl(context, client, lease.id, ttl, line, Error="")
+        value = {"ID": lease.id, "TTL": ttl, "Error": ""}
+        _show(context, client, value, fields.lines(ID=lease.id, TTL=ttl), line)
 
 
-def _print_ttl(
-    context: Context, client: Client, lease: int, ttl: int, line: str, **json_fields: str
+def _show(
+    context: Context, client: Client, value: dict[str, Any], field_lines: list[str], *lines: str
 ) -> None:
-    """Print the id and the TTL of a lease; ``line`` is the simple format."""
+    """Print ``value`` in JSON or ``field_lines``, each after the header, or else ``lines``."""
     head = output.header(client)
     if context.write_out == "fields":
-        output.say(*fields.head_lines(head), *fields.lines(ID=lease, TTL=ttl))
+        output.say(*fields.head_lines(head), *field_lines)
     else:
-        output.answer(context, {**head, "ID": lease, "TTL": ttl, **json_fields}, line)
+        output.answer(context, head | value, *lines)
 
 
 async def revoke(context: Context) -> None:
@@ -85,37 +86,25 @@ async def timetolive(context: Context) -> None:
         info = await client.leases.ttl(lease, keys=context.flags.keys)
         gone = info.remaining_ms < 0
         granted, left = round(info.ttl_ms / 1000), -1 if gone else info.remaining_ms // 1000
-        if context.is_json:
-            keys = [output.text64(key) for key in info.keys]
-            answer = {"id": lease, "ttl": left, "granted-ttl": granted, "keys": keys or None}
-            output.say_json({**output.header(client), **answer})
-        elif context.write_out == "fields":
-            head = output.header(client)
-            ttl_lines = fields.lines(ID=lease, TTL=left, GrantedTTL=granted)
-            keys = [fields.line("Key", key) for key in info.keys]
-            output.say(*fields.head_lines(head), *ttl_lines, *keys)
-        elif gone:
-            output.say(f"lease {lease:016x} already expired")
-        else:
-            line = f"lease {lease:016x} granted with TTL({granted}s), remaining({left}s)"
-            if context.flags.keys:
-                line += f", attached keys([{' '.join(map(output.decoded, info.keys))}])"
-            output.say(line)
+        line = f"lease {lease:016x} granted with TTL({granted}s), remaining({left}s)"
+        if gone:
+            line = f"lease {lease:016x} already expired"
+        elif context.flags.keys:
+            line += f", attached keys([{' '.join(map(output.decoded, info.keys))}])"
+        keys = [output.text64(key) for key in info.keys]
+        value = {"id": lease, "ttl": left, "granted-ttl": granted, "keys": keys or None}
+        field_lines = fields.lines(ID=lease, TTL=left, GrantedTTL=granted)
+        field_lines += [fields.line("Key", key) for key in info.keys]
+        _show(context, client, value, field_lines, line)
 
 
 async def list_all(context: Context) -> None:
     """List the leases."""
     async with context.client() as client:
-        leases = await client.leases.list()
-        if context.is_json:
-            ids = [{"id": info.lease} for info in leases]
-            output.say_json({**output.header(client), "leases": ids})
-        elif context.write_out == "fields":
-            head = output.header(client)
-            ids_only = [fields.line("ID", info.lease) for info in leases]
-            output.say(*fields.head_lines(head), *ids_only)
-        else:
-            output.say(f"found {len(leases)} leases", *(f"{info.lease:016x}" for info in leases))
+        ids = [info.lease for info in await client.leases.list()]
+        value = {"leases": [{"id": id} for id in ids]}
+        lines = [f"found {len(ids)} leases", *(f"{id:016x}" for id in ids)]
+        _show(context, client, value, [fields.line("ID", id) for id in ids], *lines)
 
 
 async def keep_alive(context: Context) -> None:
@@ -124,7 +113,10 @@ async def keep_alive(context: Context) -> None:
     async with context.client() as client:
         try:
             while True:
-                ttl = await _renew(context, client, lease)
+                ttl = await client.leases.keepalive(lease)
+                value = {"ID": lease, "TTL": round(ttl)}
+                line = f"lease {lease:016x} keepalived with TTL({round(ttl)})"
+                _show(context, client, value, fields.lines(**value), line)
                 if context.flags.once:
                     return
                 await asyncio.sleep(ttl / 3)
@@ -133,10 +125,3 @@ async def keep_alive(context: Context) -> None:
                 raise CommandError(LEASE_NOT_FOUND, BAD_CONNECTION) from None
         if context.write_out == "simple":
             output.say(f"lease {lease:016x} expired or revoked.")
-
-
-async def _renew(context: Context, client: Client, lease: int) -> float:
-    ttl = await client.leases.keepalive(lease)
-    line = f"lease {lease:016x} keepalived with TTL({round(ttl)})"
-    _print_ttl(context, client, lease, round(ttl), line)
-    return ttl
