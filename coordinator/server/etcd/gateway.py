@@ -44,15 +44,15 @@ _NO_STORE: Final = (b"cache-control", b"no-store")
 
 PREFIXES: Final = ("/v3", "/v3beta")
 _SERVICES: Final = {
-    "KV": {
+    "etcdserverpb.KV": {
         "kv/range": "Range",
         "kv/put": "Put",
         "kv/deleterange": "DeleteRange",
         "kv/txn": "Txn",
         "kv/compaction": "Compact",
     },
-    "Watch": {"watch": "Watch"},
-    "Lease": {
+    "etcdserverpb.Watch": {"watch": "Watch"},
+    "etcdserverpb.Lease": {
         "lease/grant": "LeaseGrant",
         "lease/revoke": "LeaseRevoke",
         "lease/keepalive": "LeaseKeepAlive",
@@ -62,11 +62,11 @@ _SERVICES: Final = {
         "kv/lease/timetolive": "LeaseTimeToLive",
         "kv/lease/leases": "LeaseLeases",
     },
-    "Cluster": {
+    "etcdserverpb.Cluster": {
         f"cluster/member/{name.lower()}": f"Member{name}"
         for name in ("Add", "Remove", "Update", "List", "Promote")
     },
-    "Maintenance": {
+    "etcdserverpb.Maintenance": {
         "maintenance/alarm": "Alarm",
         "maintenance/status": "Status",
         "maintenance/defragment": "Defragment",
@@ -76,7 +76,7 @@ _SERVICES: Final = {
         "maintenance/transfer-leadership": "MoveLeader",
         "maintenance/downgrade": "Downgrade",
     },
-    "Auth": {
+    "etcdserverpb.Auth": {
         "auth/enable": "AuthEnable",
         "auth/disable": "AuthDisable",
         "auth/status": "AuthStatus",
@@ -95,18 +95,14 @@ _SERVICES: Final = {
         "auth/role/grant": "RoleGrantPermission",
         "auth/role/revoke": "RoleRevokePermission",
     },
+    "v3lockpb.Lock": {"lock/lock": "Lock", "lock/unlock": "Unlock"},
+    "v3electionpb.Election": {
+        f"election/{name.lower()}": name
+        for name in ("Campaign", "Proclaim", "Leader", "Observe", "Resign")
+    },
 }
-_OTHERS: Final = {
-    "lock/lock": "/v3lockpb.Lock/Lock",
-    "lock/unlock": "/v3lockpb.Lock/Unlock",
-    "election/campaign": "/v3electionpb.Election/Campaign",
-    "election/proclaim": "/v3electionpb.Election/Proclaim",
-    "election/leader": "/v3electionpb.Election/Leader",
-    "election/observe": "/v3electionpb.Election/Observe",
-    "election/resign": "/v3electionpb.Election/Resign",
-}
-ROUTES: Final = _OTHERS | {
-    route: f"/etcdserverpb.{service}/{name}"
+ROUTES: Final = {
+    route: f"/{service}/{name}"
     for service, routes in _SERVICES.items()
     for route, name in routes.items()
 }

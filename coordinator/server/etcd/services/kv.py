@@ -44,7 +44,6 @@ class KVService(EtcdService):
         table = shared.operations.table
         self._serve_put, self._serve_range = table[Put], table[Range]
         self._serve_delete, self._serve_txn = table[Delete], table[Txn]
-        self._serve_compact = table[Compact]
 
     def methods(self) -> list[Served]:
         """Return the methods of the service."""
@@ -53,7 +52,9 @@ class KVService(EtcdService):
             Served(self.method("Put"), self._put, self._encode),
             Served(self.method("DeleteRange"), self._delete, self._encode),
             Served(self.method("Txn"), self._txn, self._encode),
-            Served(self.method("Compact"), self._compact, self._encode),
+            self.operation(
+                "Compact", lambda m: Compact(max(m.revision, 0), m.physical), self._encode
+            ),
             self.server_stream("RangeStream", partial(stream_range, self.shared)),
         ]
 
@@ -89,9 +90,6 @@ class KVService(EtcdService):
         if not only_reads(op) or is_large(self.node.machine, op):
             self._refuse_if_too_large(m)
         self._serve_txn(call, 0, op)
-
-    def _compact(self, call: Call, m: Message) -> None:
-        self._serve_compact(call, 0, Compact(max(m.revision, 0), m.physical))
 
     def _refuse_if_too_large(self, m: Message) -> None:
         if m.ByteSize() > self._bytes_max:
