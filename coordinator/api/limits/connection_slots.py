@@ -206,8 +206,6 @@ class ConnectionSlots:
     def leave(self, slot: ConnectionSlot) -> None:
         """Free the slot of a closed connection; a second call has no effect."""
         self.standbys.pop(slot, None)
-        if slot not in self._slots:
-            return
         self._slots.discard(slot)
         self.awaiting_root.pop(slot, None)
         self.update_address(slot)
