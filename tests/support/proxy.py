@@ -178,7 +178,7 @@ class Network:
             start += data
             for kind, body in frames.feed(data):
                 assert kind == Kind.HELLO
-                return start, self._names.get(decode_hello(body).member, "")
+                return start, self._names.get(decode_hello(kind, body).member, "")
 
     async def _pump(
         self,
