@@ -7,6 +7,7 @@ import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
@@ -134,7 +135,9 @@ async def test_a_crash_while_fetching_units_reaches_the_waiter(server):
                     pass
 
 
-@pytest.mark.parametrize("catch", [HeldSignal, noticing_stop])
+@pytest.mark.parametrize(
+    "catch", [partial(HeldSignal, Mock()), noticing_stop], ids=["held", "noticed"]
+)
 def test_overlapping_applications_leave_signals_working(catch):
     """The program's handler still runs if the first application to start is the first to stop."""
 
