@@ -103,6 +103,13 @@ def test_try_acquire_of_a_new_client_raises_every_documented_type():
     assert error.code == ConnectFailed.code
 
 
+@pytest.mark.slow
+def test_try_acquire_of_a_new_client_names_the_endpoint_with_default_settings():
+    url = f"http://127.0.0.1:{free_port()}"
+    with closing(sync.Client(url)) as client, pytest.raises(ConnectFailed, match=url):
+        client.locks.lock("l").try_acquire()
+
+
 def test_a_child_of_a_connected_client_reports_that_it_is_connected():
     with Background() as server, sync.Client(server.url) as client:
         assert in_child(lambda: sys.exit(not client.connected)) == 0
