@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from queue import SimpleQueue
+from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -96,9 +97,27 @@ async def test_a_closed_channel_takes_no_calls(client: Client, threads: sync.Cli
         plain(b"!")
 
 
+class Passing(grpc.UnaryUnaryClientInterceptor):
+    def intercept_unary_unary(self, continuation: Any, details: Any, request: Any) -> Any:
+        return continuation(details, request)
+
+
+WRAPPERS: dict[str, Callable[[Any], Any]] = {
+    "plain": lambda channel: channel,
+    "intercepted": lambda channel: grpc.intercept_channel(channel, Passing(), Passing()),
+    "opaque": lambda channel: SimpleNamespace(
+        subscribe=channel.subscribe,
+        unsubscribe=channel.unsubscribe,
+        unary_unary=channel.unary_unary,
+        close=channel.close,
+    ),
+}
+
+
 @pytest.mark.medium
+@pytest.mark.parametrize("wrapper", WRAPPERS)
 def test_a_connection_closes_only_after_grpc_stops_polling(
-    threads: sync.Client, greeters: Greeters
+    threads: sync.Client, greeters: Greeters, wrapper: str
 ) -> None:
     """A connection is closed once gRPC has stopped polling its state, or gRPC's thread would
     crash."""
@@ -113,7 +132,7 @@ def test_a_connection_closes_only_after_grpc_stops_polling(
             close()
 
         channel.close = note
-        return channel
+        return WRAPPERS[wrapper](channel)
 
     with threads.services.channel("greeter", connect=connect) as channel:
         greet = channel.unary_unary("/Greeter/Greet", bytes, bytes)
