@@ -14,6 +14,7 @@ import uvloop
 from coordinator.api.login.caller import Caller
 from coordinator.domains.locks.api import API as LOCKS
 from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS
+from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import Compact
 from tests.support.member import Running, running
 from tests.support.waiting import until
@@ -73,7 +74,9 @@ async def _run_clients(member: Running, program: asyncio.subprocess.Process, cou
 
 
 def _snapshot() -> tracemalloc.Snapshot:
-    """Return the traced memory without the interpreter's free lists and caches; garbage stays."""
+    """Return the traced memory without free lists and bounded caches; garbage stays."""
+    systemkey._join.cache_clear()  # These are bounded, but their tables grow in large steps.
+    systemkey._text.cache_clear()
     gc.freeze()
     gc.collect()
     gc.unfreeze()
