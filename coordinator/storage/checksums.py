@@ -11,6 +11,7 @@ always the newest ones, and get their checksums when this release next opens the
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
 
 import google_crc32c
@@ -84,6 +85,23 @@ def verified_index(stored: Sequence[Any]) -> list[Any]:
                 f"{REMEDY}. Salvaging usually works too if only the history is damaged"
             )
     return [row[:8] for row in stored]
+
+
+def verify_all(path: Path, *, is_immutable: bool = False) -> None:
+    """Check all versions of a database against their checksums. Blocks.
+
+    Raises:
+        VersionDamaged: The disk has altered one.
+        StorageError: The database is damaged or cannot be read.
+    """
+    with (
+        sqlite_errors(f"reading {path}"),
+        connect_blocking(path, is_immutable=is_immutable) as connection,
+    ):
+        driver: Any = connection.connection.driver_connection
+        with closing(driver.execute("SELECT * FROM versions")) as rows:
+            for row in rows:
+                verified([row])
 
 
 def add_missing(path: Path) -> None:

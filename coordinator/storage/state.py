@@ -289,17 +289,6 @@ class StateStore:
             async for rows in stream_rows(connection, table, batch_rows):
                 yield checksums.verified_index(rows) if verify else rows
 
-    async def verify_versions(self) -> None:
-        """Check all versions against their checksums.
-
-        Raises:
-            VersionDamaged: The disk has altered one.
-        """
-        async with self.snapshot() as connection:
-            table = schema.stored_versions
-            async for rows in stream_rows(connection, table, batch_bytes=DUMP_BYTES):
-                checksums.verified(rows)
-
     async def fetch_values(self, ids: Sequence[VersionId]) -> list[bytes | None]:
         """Return the values of versions in the order of `ids`; None for deleted versions."""
         values: dict[VersionId, bytes] = {}

@@ -96,7 +96,7 @@ async def test_rows_of_an_earlier_release_get_checksums(tmp_path):
         rows += [row(first + number) for number in range(1, count)]
         execute(path, insert_sql(schema.versions, replaces=True), rows)
         store = await StateStore.open(path)
-        await store.verify_versions()
+        checksums.verify_all(path)
         await store.close()
     assert migrate.schema_revision(path) == "0002"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -16,6 +17,7 @@ from coordinator.state.keyspace.records import (
     LeaseRecord,
     rows_digest,
 )
+from coordinator.storage import checksums
 from coordinator.storage.errors import HistoryGone
 from coordinator.storage.state import StateBatch
 from coordinator_sdk.protocol.kv import KeyValue
@@ -49,7 +51,7 @@ async def rewind(store: StateStore, revision: int) -> list[bytes]:
     counters = msgspec.msgpack.decode(meta["keyspace"], type=KeyspaceMeta)
     if not counters.oldest_revision <= revision <= counters.revision:
         raise HistoryGone(revision, counters.oldest_revision, counters.revision)
-    await store.verify_versions()
+    await asyncio.to_thread(checksums.verify_all, store.path)
     live: list[dict[bytes, KeyValue]] = [{} for _ in range(SPACES)]
     changed: dict[bytes, None] = {}
     undone: list[tuple[int, int]] = []

@@ -54,7 +54,7 @@ async def _give_up_damaged_history(path: Path) -> None:
     """
     async with await StateStore.open(path) as store:
         with suppress(VersionDamaged):
-            await store.verify_versions()
+            await asyncio.to_thread(checksums.verify_all, path)
             return
         await store.verify()  # The write below must not hide damaged metadata.
         _log.warning("a stored version is damaged, so only the newest state can be salvaged")
