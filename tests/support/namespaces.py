@@ -23,10 +23,15 @@ HOUR_MS = 3_600_000
 TOKEN = "0" * 32
 
 
-def filling(namespace: str, session: int, probe: Probe | None = None) -> list[Any]:
-    """Return commands that leave holders, waiters, timers and index entries; all are named x."""
+def filling(
+    namespace: str, session: int, probe: Probe | None = None, every: str = "365d"
+) -> list[Any]:
+    """Return commands that leave holders, waiters, timers and index entries; all are named x.
+
+    `ScheduleRun` is refused if the schedule falls due meanwhile, so its interval is long.
+    """
     named, folder = (namespace, "x"), folder_name(namespace)
-    commands: list[Any] = [ScheduleSet(*named, "1h")]
+    commands: list[Any] = [ScheduleSet(*named, every)]
     for owner in ("first", "second"):
         claim = (*named, session, owner)
         waits: dict[str, Any] = {"ticket": owner, "timeout_ms": HOUR_MS}

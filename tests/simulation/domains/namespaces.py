@@ -34,7 +34,7 @@ async def add_and_remove(work: Workload, client: Client) -> None:
             await work.pause()
             continue
         work.sessions.append(session)
-        for command in filling(TEAM, session.id):
+        for command in filling(TEAM, session.id, every="1h"):
             for field in ("value", "payload"):  # The checker of writes needs distinct ones.
                 if hasattr(command, field):
                     setattr(command, field, b"team %d" % client.rng.getrandbits(60))
