@@ -35,6 +35,8 @@ export interface Exercise {
 export const NOT_REPEATED: Record<string, string> = {
   "StreamHandlers.item": "The caller implements it.",
   "StreamHandlers.ended": "The caller implements it.",
+  "Connection._callUnasked": "It is internal; the exercises of sessions, locks and registrations call it.",
+  "Connection._jumpOver": "It is internal, and only reads the list of database failovers.",
 };
 
 async function readAndClose(opening: Promise<Stream<unknown>>, cause: () => Promise<unknown>): Promise<void> {
