@@ -36,7 +36,8 @@ def delete_sql(table: Table) -> str:
 
 
 @cache
-def _select_sql(table: Table) -> str:
+def select_sql(table: Table) -> str:
+    """Return the SQL that reads every column by name, in the order of the primary key."""
     return _compile(schema.select_all(table))
 
 
@@ -58,7 +59,7 @@ async def stream_rows(
     driver = await driver_of(connection)
     count = batch_rows if not batch_bytes else 1
     with sqlite_errors("reading the state database"):
-        async with driver.execute(_select_sql(table)) as cursor:
+        async with driver.execute(select_sql(table)) as cursor:
             while rows := await cursor.fetchmany(count):
                 if not batch_bytes:
                     yield list(rows)

@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Any, Final
 import google_crc32c
 import msgspec
 
+from coordinator.storage import schema
+from coordinator.storage.bulk import select_sql
 from coordinator.storage.engine import connect_blocking, sqlite_errors
 from coordinator.storage.errors import REMEDY, StateDamaged, VersionDamaged
 
@@ -99,7 +101,7 @@ def verify_all(path: Path, *, is_immutable: bool = False) -> None:
         connect_blocking(path, is_immutable=is_immutable) as connection,
     ):
         driver: Any = connection.connection.driver_connection
-        with closing(driver.execute("SELECT * FROM versions")) as rows:
+        with closing(driver.execute(select_sql(schema.stored_versions))) as rows:
             for row in rows:
                 verified([row])
 

@@ -49,7 +49,7 @@ from coordinator.storage.presence import first_lost, inodes_of
 from coordinator.storage.upkeep import make_shrinkable
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 
     from sqlalchemy import Executable
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -207,10 +207,7 @@ class StateStore:
             # This opens the writer's write-ahead file now, while its path is still valid.
             with sqlite_errors(f"opening {path}"):
                 (await store._writer.execute(_ANY_READ)).close()
-            index = (await store.load_meta()).get("applied_index", 0)
-            if not isinstance(index, int):
-                raise StateDamaged(f"{store.path} has an invalid applied index: {index!r}")
-            store.durable_index = index
+            store.durable_index = applied_index_of(await store.load_meta(), path)
             store._inodes = await asyncio.to_thread(inodes_of, str(path), f"{path}-wal")
             _guard_connections(engine, store._inodes)
             opened.pop_all()
@@ -587,6 +584,14 @@ def select_meta(path: Path) -> dict[str, Any]:
     with sqlite_errors(f"reading {path}"), connect_blocking(path, is_immutable=True) as connection:
         rows = connection.execute(_SELECT_META).all()
     return _decode_facts(rows)
+
+
+def applied_index_of(facts: Mapping[str, Any], path: Path) -> int:
+    """Return the applied index in a database's metadata; raise `StateDamaged` if it is invalid."""
+    index = facts.get("applied_index", 0)
+    if not isinstance(index, int):
+        raise StateDamaged(f"{path} has an invalid applied index: {index!r}")
+    return index
 
 
 def _decode_facts(rows: Iterable[Sequence[Any]]) -> dict[str, Any]:

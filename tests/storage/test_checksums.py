@@ -12,8 +12,9 @@ from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.node.snapshots.salvage import salvage_backup
 from coordinator.storage import checksums, migrate, schema
+from coordinator.storage.backup import save_backup, verify_backup
 from coordinator.storage.bulk import insert_sql
-from coordinator.storage.errors import HistoryGone, VersionDamaged
+from coordinator.storage.errors import HistoryGone, StateDamaged, VersionDamaged
 from coordinator.storage.state import StateBatch, StateStore
 from coordinator.storage.stream import read_snapshot
 from coordinator_sdk import Client
@@ -99,6 +100,25 @@ async def test_rows_of_an_earlier_release_get_checksums(tmp_path):
         checksums.verify_all(path)
         await store.close()
     assert migrate.schema_revision(path) == "0002"
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "ALTER TABLE versions RENAME COLUMN create_revision TO create_revisioo",
+        "ALTER TABLE versions DROP COLUMN checksum",
+        "INSERT OR REPLACE INTO meta VALUES ('applied_index', x'a178')",
+    ],
+)
+async def test_a_copy_that_a_restore_would_refuse_replaces_no_backup(tmp_path, damage):
+    target = tmp_path / "backup.db"
+    async with await StateStore.open(tmp_path / "state.db") as store:
+        await store.write(StateBatch([row(2)]))
+        good = await save_backup(store, target)
+        execute(store.path, damage)
+        with pytest.raises(StateDamaged):
+            await save_backup(store, target)
+    assert verify_backup(target) == good
 
 
 async def damaged_directory(path: Path) -> int:
