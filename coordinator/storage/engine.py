@@ -7,6 +7,7 @@ import os
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -96,6 +97,18 @@ def _engine(url: URL, pragmas: tuple[str, ...]) -> AsyncEngine:
     return engine
 
 
+def _connect_driver() -> Any:
+    arguments, options = _BLOCKING.dialect.create_connect_args(_OPENING.get())
+    return _BLOCKING.dialect.connect(*arguments, **options)
+
+
+_OPENING: Final = ContextVar[URL]("the database that connect_blocking is opening")
+_BLOCKING: Final = create_engine(
+    "sqlite://", creator=_connect_driver, isolation_level="AUTOCOMMIT", poolclass=NullPool
+)
+"""Serves all databases, because a discarded engine stays in memory until a full collection."""
+
+
 def connect_blocking(path: str | os.PathLike[str], *, is_immutable: bool = False) -> Connection:
     """Open a single connection for use outside the event loop.
 
@@ -103,8 +116,11 @@ def connect_blocking(path: str | os.PathLike[str], *, is_immutable: bool = False
         path: The database.
         is_immutable: Whether it is not being written, so that SQLite creates no other files.
     """
-    url = _url("sqlite", path, is_immutable=is_immutable)
-    return create_engine(url, isolation_level="AUTOCOMMIT", poolclass=NullPool).connect()
+    token = _OPENING.set(_url("sqlite", path, is_immutable=is_immutable))
+    try:
+        return _BLOCKING.connect()
+    finally:
+        _OPENING.reset(token)
 
 
 async def driver_of(connection: AsyncConnection) -> Any:

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import gc
 import hashlib
 import os
 import sqlite3
@@ -286,3 +287,15 @@ async def test_failed_backup_leaves_the_old_one(store: StateStore, backup: Path,
         await save_backup(store, tmp_path / "folder.db")
     assert read(backup) == before
     assert not [name for name in os.listdir(tmp_path) if name.endswith(".part")]
+
+
+async def test_a_backup_leaves_next_to_nothing_for_the_collector(store: StateStore, tmp_path: Path):
+    """A member seldom collects old objects, and each discarded engine would leave over 100."""
+    await save_backup(store, tmp_path / "first.db")
+    gc.collect()
+    gc.disable()
+    try:
+        await save_backup(store, tmp_path / "second.db")
+        assert gc.collect() < 60
+    finally:
+        gc.enable()
