@@ -214,8 +214,9 @@ class LogWriter:
     def _turn(self) -> None:
         syncs = self._syncs
         while True:
+            before = syncs.state  # A retry on a full disk opens the log, and may fail again.
             self._report(self._timed_turn())
-            if syncs.state is not self._seen_state:
+            if syncs.state is not self._seen_state or syncs.state is not before:
                 self._seen_state = syncs.state
                 self._wake_housekeeper.set()
             if not syncs.has_more:

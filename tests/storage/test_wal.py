@@ -438,6 +438,26 @@ def test_full_disk_in_the_callers_thread_is_waited_for(
     assert outcomes == [None]
 
 
+def test_a_write_is_retried_for_as_long_as_the_disk_is_full(
+    bench: DiskLogBench, disk: FaultyDisk, clock: Clock, monkeypatch: pytest.MonkeyPatch
+):
+    """A copy-on-write file system can refuse a write although the segments are allocated."""
+    outcomes: list[Any] = []
+    index = ready(bench)
+    monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 0.001)
+    refusals, step = [errno.ENOSPC] * 5, disk._step
+
+    def refuse(operation: str) -> None:
+        if operation == "write" and refusals:
+            raise OSError(refusals.pop(), "No space left on device")
+        step(operation)
+
+    monkeypatch.setattr(disk, "_step", refuse)
+    bench.log.submit(batch(index, index), outcomes.append)
+    bench.run_until(lambda: bool(outcomes))
+    assert (outcomes, refusals) == ([None], [])
+
+
 def test_large_batch_is_written_in_the_log_thread(bench: DiskLogBench, clock: Clock):
     """A batch that needs a new segment never blocks the caller."""
     outcomes: list[Any] = []
