@@ -110,7 +110,7 @@ _BLOCKING: Final = create_engine(
 
 
 def connect_blocking(path: str | os.PathLike[str], *, is_immutable: bool = False) -> Connection:
-    """Open a single connection for use outside the event loop.
+    """Open a single connection for use outside the event loop; it cannot reconnect.
 
     Args:
         path: The database.
