@@ -215,11 +215,13 @@ class LogWriter:
         syncs = self._syncs
         while True:
             before = syncs.state  # A retry on a full disk opens the log, and may fail again.
-            self._report(self._timed_turn())
+            outcome = self._timed_turn()
+            self._report(outcome)
             if syncs.state is not self._seen_state or syncs.state is not before:
                 self._seen_state = syncs.state
                 self._wake_housekeeper.set()
-            if not syncs.has_more:
+            is_reserve_refused = outcome is None and before is LogState.NO_SPACE
+            if is_reserve_refused or not syncs.has_more:
                 break
         log = syncs.log
         if log.has_dropped or (self.state is LogState.OPEN and not log.has_spare):

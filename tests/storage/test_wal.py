@@ -438,6 +438,18 @@ def test_full_disk_in_the_callers_thread_is_waited_for(
     assert outcomes == [None]
 
 
+def refuse_writes(disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch, count: int) -> list[int]:
+    """Fail so many writes for lack of space; return the list of the refusals that remain."""
+    refusals = [errno.ENOSPC] * count
+
+    def refuse(operation: str) -> None:
+        if operation == "write" and refusals:
+            raise OSError(refusals.pop(), "No space left on device")
+
+    monkeypatch.setattr(disk, "_step", refuse)
+    return refusals
+
+
 def test_a_write_is_retried_for_as_long_as_the_disk_is_full(
     bench: DiskLogBench, disk: FaultyDisk, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ):
@@ -445,17 +457,25 @@ def test_a_write_is_retried_for_as_long_as_the_disk_is_full(
     outcomes: list[Any] = []
     index = ready(bench)
     monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 0.001)
-    refusals, step = [errno.ENOSPC] * 5, disk._step
-
-    def refuse(operation: str) -> None:
-        if operation == "write" and refusals:
-            raise OSError(refusals.pop(), "No space left on device")
-        step(operation)
-
-    monkeypatch.setattr(disk, "_step", refuse)
+    refusals = refuse_writes(disk, monkeypatch, 5)
     bench.log.submit(batch(index, index), outcomes.append)
     bench.run_until(lambda: bool(outcomes))
     assert (outcomes, refusals) == ([None], [])
+
+
+def test_a_refused_reserve_batch_waits_for_the_next_retry(
+    bench: DiskLogBench, disk: FaultyDisk, clock: Clock, monkeypatch: pytest.MonkeyPatch
+):
+    """Retrying it at once would occupy a core, and keep the log from closing."""
+    outcomes: list[Any] = []
+    index = ready(bench)
+    monkeypatch.setattr(wal, "SPACE_RETRY_SECONDS", 3600)
+    refusals = refuse_writes(disk, monkeypatch, 100)
+    bench.log.submit(batch(index, index), outcomes.append, reserve=True)
+    bench.log.close()
+    bench.run_until(lambda: bool(outcomes))
+    assert isinstance(outcomes[0], StorageClosed)
+    assert len(refusals) > 90
 
 
 def test_large_batch_is_written_in_the_log_thread(bench: DiskLogBench, clock: Clock):
