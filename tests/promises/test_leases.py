@@ -117,15 +117,17 @@ def test_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
     play(scene, size)
 
 
+@pytest.mark.parametrize("pause_ms", [5000, 60_000])
 @pytest.mark.guarantee("eventual-expiry")
-def test_leases_expire_despite_repeated_leader_pauses():
+def test_leases_expire_despite_repeated_leader_pauses(pause_ms: int):
     """A little of every pause counts against a lease, so that none lives forever."""
     member, pauses = SteppedMember(), 0
     member.grant(5, 2000)
     while member.machine.keyspace.leases.get(5) is not None:
         pauses += 1
         assert pauses <= 2000 // CHECK_MS + DEFERRED_TICKS_MAX + 1
-        member.now_ms += 60_000
+        member.now_ms += pause_ms
+        member.wall_ms += pause_ms
         member.replica.set_time(member.now_ms, member.wall_ms)
         member.replica.tick()
         member.settle()

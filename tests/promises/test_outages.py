@@ -91,11 +91,12 @@ async def test_a_backup_holds_every_acknowledged_write(tmp_path: Path):
 
 
 @pytest.mark.medium
-@pytest.mark.parametrize("seed", range(1000, 1008))
+@pytest.mark.parametrize("seed", range(25))
 @pytest.mark.guarantee("no-reuse-after-restore")
 def test_a_restore_reuses_no_revision_token_or_sequence(seed: int):
     """However often, and in whatever order, backups are restored, also with several of the restored
-    clusters alive at once: no revision, fencing token or sequence repeats or decreases."""
+    clusters alive at once: no revision, fencing token or sequence repeats or decreases, and members
+    that restore the same backup separately are equal."""
     assert restores(seed) == []
 
 

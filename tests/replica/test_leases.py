@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from coordinator.replica.expiry.deadlines import CHECK_MS, DEFERRED_TICKS_MAX, RETRY_MS, WORK_MAX
+from coordinator.replica.expiry.deadlines import CHECK_MS, RETRY_MS, WORK_MAX
 from coordinator.state.domain import Meta
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.machine.entry import EntryTxn, granted_at
@@ -163,19 +163,6 @@ def test_repeated_pauses_expire_no_renewed_lease():
         stand_still(member, 5000)
         member.advance(100)
         assert member.replica.clock.renew(5, member.now_ms) == 2000
-
-
-def test_leases_expire_despite_repeated_leader_pauses():
-    """A leader that is hardly ever awake still ends a lease, after a bounded number of pauses."""
-    member = SteppedMember()
-    member.grant(5, 2000)
-    pauses = 0
-    while member.machine.keyspace.leases.get(5) is not None:
-        stand_still(member, 5000)
-        member.replica.tick()
-        member.settle()
-        pauses += 1
-    assert pauses <= 2000 // CHECK_MS + DEFERRED_TICKS_MAX + 1
 
 
 def test_a_leader_pause_does_not_shorten_a_timer():

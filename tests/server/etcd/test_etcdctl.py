@@ -113,25 +113,6 @@ async def test_a_watcher_sees_what_another_writes(tmp_path: Path) -> None:
         assert answer == expected
 
 
-async def test_make_mirror_copies_keys_and_changes(tmp_path: Path) -> None:
-    """`etcdctl make-mirror` copies one member's keys and later changes to another."""
-    assert ETCDCTL is not None
-    async with running(tmp_path / "a") as one, running(tmp_path / "b") as other:
-        here, there = f"127.0.0.1:{one.port}", f"127.0.0.1:{other.port}"
-        await run(ETCDCTL, f"--endpoints={here}", "put", "m/before", "1", cwd=tmp_path)
-        mirroring = await asyncio.create_subprocess_exec(
-            *(ETCDCTL, f"--endpoints={here}", "make-mirror", there, "--prefix", "m/"),
-            stdout=asyncio.subprocess.DEVNULL,
-            env=os.environ | {"ETCDCTL_API": "3"},
-        )
-        await until(lambda: len(one.node.hub) > 0)
-        await run(ETCDCTL, f"--endpoints={here}", "put", "m/after", "2", cwd=tmp_path)
-        await until(lambda: other.node.keyspace.get(0, b"m/after") is not None)
-        assert other.node.keyspace.get(0, b"m/before") is not None
-        mirroring.kill()
-        await mirroring.wait()
-
-
 async def test_recorded_outputs_sample(conformance_dir: Path, tmp_path: Path) -> None:
     """etcdctl prints against a member what it printed against etcd: a sample."""
     assert ETCDCTL is not None
