@@ -61,8 +61,10 @@ async def test_a_cross_site_request_creates_no_token(small):
     """A request for a token's URL is rejected if the browser marks it as cross-site."""
     async with small.http() as http:
         for site, status in (("cross-site", 403), ("same-site", 403), ("none", 200)):
+            revision = small.node.revision
             answer = await http.get("/v1/discovery/new", headers={"sec-fetch-site": site})
             assert answer.status_code == status
+            assert (small.node.revision > revision) == (status == 200)
 
 
 @pytest.mark.parametrize("size", ["0", "10", "-1", "x", "2.5", "9223372036854775808"])
