@@ -23,6 +23,8 @@ PREFIX = "register/"
 class Registers:
     """Clients of all members, from ``async with`` on until `finish`.
 
+    The seed fixes what each client chooses to do. The history also depends on the timing.
+
     Attributes:
         history: What was done, with its outcome as far as it is known.
     """

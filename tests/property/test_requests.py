@@ -1,4 +1,8 @@
-"""No valid request stops a member, gets ``internal``, or is lost in a restart."""
+"""No valid request stops a member, gets ``internal``, or is lost in a restart.
+
+A seed does not fix a trial. CI therefore fails only on a violation, and the tests of how far a
+trial gets run at night.
+"""
 
 from types import SimpleNamespace
 
@@ -11,8 +15,17 @@ from tests.property.requests.trial import Coverage, Trial, Violation
 
 @pytest.mark.medium
 @pytest.mark.timeout(180)
-async def test_a_member_survives_valid_requests_of_every_operation(tmp_path):
-    """Every operation gets generated requests, while time passes and the member restarts."""
+async def test_a_member_survives_valid_requests(tmp_path):
+    """A trial finds no violation, while time passes and the member restarts."""
+    coverage = Coverage()
+    for seed in (1, 2):
+        await Trial(seed, tmp_path / str(seed), coverage).run(steps=600)
+    assert coverage.restarts >= 2  # Each trial ends with a restart.
+
+
+@pytest.mark.nightly
+async def test_the_generated_requests_reach_every_operation(tmp_path):
+    """Every operation gets generated requests, and most operations succeed."""
     coverage = Coverage()
     for seed in (1, 2):
         await Trial(seed, tmp_path / str(seed), coverage).run(steps=600)
@@ -21,12 +34,11 @@ async def test_a_member_survives_valid_requests_of_every_operation(tmp_path):
 
 
 @pytest.mark.provokes_failures
-@pytest.mark.slow
+@pytest.mark.nightly
 @pytest.mark.timeout(300)
 async def test_a_schedule_that_cannot_be_planned_would_be_found(tmp_path, monkeypatch):
     """Without the check of a cron expression in its own zone, the generated requests find one.
 
-    Requests copy values from the answers of a member on a real clock, so a seed does not fix them.
     The trial ends at the violation, and its limit is far above the few hundred steps that it needs
     on average.
     """

@@ -2,6 +2,9 @@
 
 The member must stay up, answer nothing with ``internal``, contain no exception, and restart with
 the state that it had.
+
+A seed does not fix the run, because requests copy the random IDs and the real times in the member's
+answers. A violation therefore lists the last requests.
 """
 
 import asyncio

@@ -116,9 +116,11 @@ def test_other_runtimes_resign_too(judge: sync.Client, tmp_path: Path, client: s
     "count", [len(CASES), pytest.param(200, marks=[*VARIANT, pytest.mark.timeout(900)])]
 )
 def test_terminations_at_random_moments(judge: sync.Client, tmp_path: Path, count: int) -> None:
-    """The signal also hits processes that are just being elected, or starting their work."""
-    seed = int(os.environ.get("SEED") or random.randrange(2**32))
-    moments = random.Random(seed)
+    """The signal also hits processes that are just being elected, or starting their work.
+
+    The seed fixes the delays, but not what a real process has done by then.
+    """
+    moments = random.Random(count)
     delays = [moments.choice([0.005, 0.03, 0.3]) * moments.random() for _ in range(count)]
     with ThreadPoolExecutor(4) as pool:
         runs = [
@@ -126,4 +128,4 @@ def test_terminations_at_random_moments(judge: sync.Client, tmp_path: Path, coun
             for case, delay in zip(itertools.cycle(CASES), delays)
         ]
     for run in runs:
-        assert run.exception() is None, f"replay this with SEED={seed}"
+        run.result()
