@@ -10,12 +10,13 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
 from coordinator_sdk import sync
 from coordinator_sdk.protocol.sessions import SessionInfo
-from coordinator_sdk.testing import CoordinatorProcess
+from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.sdk.holding.candidates import Candidate
 from tests.support.waiting import block_until
 
@@ -36,10 +37,17 @@ def candidate(url: str, client: str, way: str = "plain") -> Iterator[Candidate]:
             program.kill()
 
 
+@pytest.fixture(scope="module")
+def server() -> Iterator[CoordinatorProcess]:
+    with running() as process:
+        yield process
+
+
 @pytest.fixture
-def url(tmp_path: Path) -> Iterator[str]:
-    with CoordinatorProcess(tmp_path / "data") as member:
-        yield member.url
+def url(server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Return the shared server's URL, and give the test's clients a namespace of their own."""
+    monkeypatch.setenv("COORDINATOR_NAMESPACE", uuid4().hex)
+    return server.url
 
 
 @pytest.fixture
