@@ -142,7 +142,10 @@ class RealMember:
 
 
 def play(
-    scene: Callable[[RealMember], Awaitable[T]], seed: int, served: Collection[str] = HELD_KINDS
+    scene: Callable[[RealMember], Awaitable[T]],
+    seed: int,
+    served: Collection[str] = HELD_KINDS,
+    **settings: Any,
 ) -> T:
     """Run a scene with one real member that serves some domains, and return its result."""
     clusters: list[Cluster] = []
@@ -156,7 +159,10 @@ def play(
         (host,) = cluster.hosts
         host.wall_offset_ms = 0
         host.config = replace(
-            Config(), data_dir="simulated", advertise_client_urls=(URL,), heartbeat_interval=200
+            Config(**settings),
+            data_dir="simulated",
+            advertise_client_urls=(URL,),
+            heartbeat_interval=200,
         )
         with (
             patch.object(time_budget, "perf_counter", loop.time),

@@ -19,6 +19,7 @@ from coordinator_sdk import (
     sync,
 )
 from coordinator_sdk.testing import CoordinatorProcess, running, running_cluster
+from tests.sdk.connection.real_member import RealMember, play
 from tests.support.waiting import until
 
 pytestmark = [
@@ -105,16 +106,21 @@ def patient() -> Iterator[CoordinatorProcess]:
         yield process
 
 
-@pytest.mark.slow
-async def test_five_second_tokens_hold_for_a_minute(patient: CoordinatorProcess) -> None:
-    """A client with 5-second tokens holds a lock and a watch for 60 s without a gap."""
-    loop = asyncio.get_running_loop()
-    async with Client(patient.url, auth=ROOT) as client:
-        tokens, end = Tokens(client), loop.time() + 60
-        hello = client._link.hello
-        await hold(client, "m", lambda: tokens.more_than(1000) or loop.time() > end)
-        assert len(tokens.seen) > 12
-        assert client._link.hello is hello
+def test_five_second_tokens_hold_for_a_minute() -> None:
+    """A client with 5-second tokens holds a lock and a watch for a minute without a gap."""
+
+    async def scene(member: RealMember) -> None:
+        async with Client(member.url) as anonymous:
+            await anonymous.auth.init(SECRET)
+        loop = asyncio.get_running_loop()
+        async with Client(member.url, auth=ROOT) as client:
+            tokens, end = Tokens(client), loop.time() + 60
+            hello = client._link.hello
+            await hold(client, "m", lambda: tokens.more_than(1000) or loop.time() > end)
+            assert len(tokens.seen) > 12
+            assert client._link.hello is hello
+
+    play(scene, seed=1, auth_token="jwt,ttl=5s", password_cost=10)
 
 
 async def ends(client: Client, key: str) -> None:
