@@ -2,6 +2,8 @@
 
 Each test runs two kinds of clients on all members: those of `Load`, whose notes are compared with
 the history, and those of `Registers`, whose history is checked for linearizability.
+
+A seed fixes the choices of a test and its clients, but not the timing, so it cannot replay a run.
 """
 
 from __future__ import annotations
@@ -57,13 +59,13 @@ async def settle(cluster: ClusterProcess) -> None:
         await asyncio.to_thread(member.wait_until_ready, START_SECONDS)
 
 
-@pytest.mark.parametrize("seed", range(2))
-async def test_members_are_killed_in_turn(tmp_path: Path, seed: int):
-    """Ten SIGKILLs under load, of the leader or of any other member: nothing is lost, and every
+@pytest.mark.parametrize(("seed", "kills"), [(1, 2), (0, 10), (1, 10)])
+async def test_members_are_killed_in_turn(tmp_path: Path, seed: int, kills: int):
+    """SIGKILLs under load, of the leader or of any other member: nothing is lost, and every
     register is linearizable."""
     draw = random.Random(seed)
     async with running(tmp_path) as cluster, judged(cluster.urls, seed) as load:
-        for _ in range(10):
+        for _ in range(kills):
             victim = await leader_of(cluster)
             if draw.random() < 0.4:
                 victim = draw.choice(cluster.members)
@@ -72,19 +74,21 @@ async def test_members_are_killed_in_turn(tmp_path: Path, seed: int):
             await start(victim)
 
 
-async def test_all_members_are_killed_at_once(tmp_path: Path):
+@pytest.mark.parametrize("rounds", [1, 3])
+async def test_all_members_are_killed_at_once(tmp_path: Path, rounds: int):
     """When all members are killed together and started again, everything acknowledged is there."""
     async with running(tmp_path) as cluster, judged(cluster.urls) as load:
-        for _ in range(3):
+        for _ in range(rounds):
             cluster.kill()
             await asyncio.to_thread(cluster.start, START_SECONDS)
             await load.until_acknowledged(CHANGES)
 
 
-async def test_a_stopped_leader_is_replaced(tmp_path: Path):
+@pytest.mark.parametrize("rounds", [1, 3])
+async def test_a_stopped_leader_is_replaced(tmp_path: Path, rounds: int):
     """A leader stopped with SIGSTOP is replaced, and gives no stale answer when it resumes."""
     async with running(tmp_path) as cluster, judged(cluster.urls) as load:
-        for _ in range(3):
+        for _ in range(rounds):
             leader = await leader_of(cluster)
             leader.pause()
             await load.until_acknowledged(CHANGES)
@@ -127,16 +131,21 @@ def resets(network: Network, leader: str, others: list[str]) -> None:
         network.reset(leader, other)
 
 
+CUTS = [whole, outgoing, incoming, one_link, between_followers, a_follower, resets]
+
+
 @pytest.mark.parametrize(
-    "cut",
-    [whole, outgoing, incoming, one_link, between_followers, a_follower, resets],
-    ids=lambda cut: cut.__name__,
+    "cuts",
+    [
+        pytest.param(CUTS, id="each_once"),
+        *(pytest.param([cut] * 3, id=cut.__name__) for cut in CUTS),
+    ],
 )
-async def test_a_majority_survives_cut_links(tmp_path: Path, cut: Cut):
+async def test_a_majority_survives_cut_links(tmp_path: Path, cuts: list[Cut]):
     """With links cut in one or both directions, or broken repeatedly, a connected majority keeps
     working, and every register is linearizable."""
     async with cuttable(tmp_path) as (cluster, network), judged(cluster.urls) as load:
-        for _ in range(3):
+        for cut in cuts:
             leader = await leader_of(cluster)
             others = [one.name for one in cluster.members if one is not leader]
             cut(network, leader.name, others)
@@ -238,11 +247,12 @@ async def test_writes_continue_when_the_leaders_disk_is_full(tmp_path: Path):
             unmount(folder)
 
 
-async def test_promises_hold_under_random_faults(tmp_path: Path):
+@pytest.mark.parametrize("rounds", [2, 12])
+async def test_promises_hold_under_random_faults(tmp_path: Path, rounds: int):
     """Kills, stops, cuts and resets in random order, overlapping: every promise holds."""
     draw = random.Random(20)
     async with cuttable(tmp_path) as (cluster, network), judged(cluster.urls, 20) as load:
-        for _ in range(12):
+        for _ in range(rounds):
             leader = await leader_of(cluster)
             others = [one.name for one in cluster.members if one is not leader]
             draw.shuffle(others)
