@@ -15,7 +15,7 @@ import pytest
 
 from coordinator.cli import process_tree
 from coordinator.cli.child import Child
-from tests.support.ctl import Ctl, Running
+from tests.support.ctl import Ctl, Running, environment
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
@@ -71,6 +71,21 @@ def test_a_killed_holder_leaves_nothing_running(ctl: Ctl, words: str) -> None:
     running = working(ctl, words, STUBBORN)
     with ends_the_worker(running.stdout):
         running.send(signal.SIGKILL)
+
+
+def test_a_killed_process_group_leaves_nothing_running(ctl: Ctl) -> None:
+    """``kill -9 %1`` and ``timeout -s KILL`` signal the whole group, which lacks the command."""
+    with subprocess.Popen(
+        ctl.command("lock", "killed-group", *script(WORK)),
+        env=environment(ctl.endpoint),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    ) as coordctl:
+        assert coordctl.stdout is not None
+        with ends_the_worker(coordctl.stdout.readline()):
+            os.killpg(coordctl.pid, signal.SIGKILL)
 
 
 @pytest.mark.parametrize("words", ["consumer run group work", "service register web 127.0.0.1:80"])
