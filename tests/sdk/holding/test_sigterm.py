@@ -170,10 +170,11 @@ def test_a_cleanup_that_hangs_ends_after_the_ttl(url: str, client: str) -> None:
         assert leader.wait() == -signal.SIGTERM
 
 
+@pytest.mark.parametrize("client", ["sync", "thread"])
 def test_a_leader_with_a_living_child_leaves_its_term_to_expire(
-    url: str, judge: sync.Client
+    url: str, judge: sync.Client, client: str
 ) -> None:
-    with candidate(url, "sync", "parent") as leader:
+    with candidate(url, client, "parent") as leader:
         leader.wait_for("step")
         leader.terminate()
         assert leader.wait() == -signal.SIGTERM
