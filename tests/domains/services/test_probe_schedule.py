@@ -121,6 +121,19 @@ async def test_a_new_leader_that_also_sees_a_failure_writes_nothing(leader: Lead
     assert "successor" in leader.status("a")[1]
 
 
+async def test_a_member_that_leads_again_resumes_its_probes(leader: Leader) -> None:
+    await leader.wait(0)
+    leader.register("a", "", "down", failures=1)
+    await leader.wait(0)
+    leader.replica.is_leader = False
+    await leader.wait(EVERY_MS)
+    assert leader.asked["a"] == [0]
+    leader.replica.is_leader = True
+    for ms in (0, EVERY_MS):
+        await leader.wait(ms)
+    assert leader.status("a") == ("critical", f"down{PROBER}")
+
+
 async def test_instances_that_hang_delay_no_healthy_one(leader: Leader) -> None:
     await leader.wait(0)
     leader.register("healthy")
