@@ -11,6 +11,7 @@ import pytest
 
 from coordinator.storage import schema
 from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StorageError
+from coordinator.storage.files import DiskFiles
 from coordinator.storage.snapshot import SnapshotInstaller, finish_install
 from coordinator.storage.state import StateStore
 from coordinator.storage.stream import (
@@ -193,6 +194,17 @@ async def test_large_values_travel_in_bounded_chunks(tmp_path: Path):
     assert await all_versions(other) == await all_versions(store)
     await other.close()
     await store.close()
+
+
+async def test_received_database_is_durable_before_it_is_recorded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """SQLite does not sync this file, and the log's record will make it the only valid state."""
+    path, synced = tmp_path / "state.db.install", []
+    monkeypatch.setattr(DiskFiles, "sync", lambda _, fd: synced.append(os.pread(fd, 1 << 20, 0)))
+    monkeypatch.setattr(DiskFiles, "sync_directory", lambda _, folder: synced.append(folder))
+    await receive(tmp_path / "state.db", await chunks_of(9))
+    assert synced == [path.read_bytes(), str(tmp_path)]
 
 
 async def test_recorded_installation_replaces_the_database(state_path: Path):
