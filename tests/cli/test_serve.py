@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import os
 import re
@@ -18,6 +19,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
+import httpx
 import pytest
 
 from coordinator import __version__
@@ -25,7 +27,9 @@ from coordinator.cli import serve
 from coordinator.cli.serve import build_parser, main
 from coordinator.config import resolve, setting_fields
 from coordinator.server.http import pages
-from coordinator_sdk.testing import free_port
+from coordinator_sdk.testing import CoordinatorProcess, free_port
+from tests.chaos import broken
+from tests.support.processes import START_SECONDS
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -241,6 +245,24 @@ def test_data_survives_a_kill_and_a_migration(
     with served(tmp_path / "data", port) as again:
         again.line("serving http")
         assert again.get("/v1/kv/a?raw=true") == b"1"
+
+
+@process
+@pytest.mark.medium
+def test_a_failed_sync_ends_the_process(tmp_path: Path) -> None:
+    """The write fails, and the member exits with status 1, so that its supervisor notices."""
+    mark = tmp_path / "broken"
+    member = CoordinatorProcess(tmp_path / "data", environment={broken.VARIABLE: str(mark)})
+    member.command = [sys.executable, "-m", broken.__name__, "serve"]
+    try:
+        member.start(START_SECONDS)
+        mark.touch()
+        with pytest.raises(httpx.HTTPError):
+            httpx.put(f"{member.url}/v1/kv/a", content="1", trust_env=False).raise_for_status()
+        assert member.wait_until_ended(START_SECONDS) == 1
+        assert os.strerror(errno.EIO) in member.output()
+    finally:
+        member.kill()
 
 
 @process
