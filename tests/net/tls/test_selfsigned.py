@@ -146,6 +146,27 @@ def test_files_are_named_by_etcds_flags(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("flag", "name", "field"),
+    [
+        ("trusted-ca-file", "client", "ca_file"),
+        ("client-crl-file", "client", "crl_file"),
+        ("client-cert-allowed-hostname", "client", "allowed_hostname"),
+        ("peer-trusted-ca-file", "peer", "ca_file"),
+        ("peer-crl-file", "peer", "crl_file"),
+        ("peer-cert-allowed-cn", "peer", "allowed_cn"),
+        ("peer-cert-allowed-hostname", "peer", "allowed_hostname"),
+    ],
+)
+def test_each_restriction_applies_to_its_own_port(
+    tmp_path: Path, flag: str, name: str, field: str
+) -> None:
+    """A flag that restricts the accepted certificates reaches its port, and not the other one."""
+    config = replace(settings(tmp_path), **{flag.replace("-", "_"): "given"})
+    ports = [port for port in (client_port(config), peer_port(config)) if port]
+    assert [port.name for port in ports if getattr(port, field) == "given"] == [name]
+
+
+@pytest.mark.parametrize(
     ("flags", "rule"),
     [
         ({"tls-min-version": "TLS1.0"}, "one of TLS1.2, TLS1.3"),
