@@ -7,6 +7,7 @@ from typing import Any
 
 PATIENCE_SECONDS = 60.0
 """How long a test waits for another process before it assumes a hang."""
+IDLE_SECONDS = 0.001
 
 
 async def until(
@@ -22,8 +23,17 @@ async def until(
             timeout applies.
     """
     async with asyncio.timeout(deadline):
-        while not condition():  # noqa: ASYNC110 - there is no event to wait for
+        while not condition():
+            if not interval:
+                _rest_while_idle()
             await asyncio.sleep(interval)
+
+
+def _rest_while_idle() -> None:
+    """Wait briefly for I/O if the loop has nothing to do, so that `until` occupies no core."""
+    loop: Any = asyncio.get_running_loop()
+    if isinstance(loop, asyncio.SelectorEventLoop) and not loop._ready:
+        loop._selector.select(IDLE_SECONDS)  # This consumes no event.
 
 
 async def poll(
