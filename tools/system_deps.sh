@@ -1,5 +1,6 @@
 #!/bin/sh
 # Installs the system packages that a few tests use. Without them those tests skip and say why.
+# The arguments select among these packages:
 #   chromium-headless-shell, or chromium where there is none: the browser pass of the dashboard
 #   chromium     the drill of the dashboard
 #   etcd-client  etcdctl, for the compatibility sample
@@ -10,20 +11,24 @@
 #   postgresql   servers for tests; none is started
 set -eu
 
+is_installed() {
+    case $1 in
+    etcd-client) command -v etcdctl ;;
+    golang-cfssl) command -v cfssljson ;;
+    nghttp2-client) command -v h2load ;;
+    postgresql) ls /usr/lib/postgresql/*/bin/initdb ;;
+    python3) ls /usr/bin/python3 ;;
+    *) command -v "$1" ;;
+    esac >/dev/null 2>&1
+}
+
 missing=""
-command -v chromium-headless-shell >/dev/null 2>&1 || missing="$missing chromium-headless-shell"
-command -v chromium >/dev/null 2>&1 || missing="$missing chromium"
-command -v etcdctl >/dev/null 2>&1 || missing="$missing etcd-client"
-command -v h2load >/dev/null 2>&1 || missing="$missing nghttp2-client"
-command -v cfssljson >/dev/null 2>&1 || missing="$missing golang-cfssl"
-command -v curl >/dev/null 2>&1 || missing="$missing curl"
-command -v jq >/dev/null 2>&1 || missing="$missing jq"
-command -v sudo >/dev/null 2>&1 || missing="$missing sudo"
-[ -x /usr/bin/python3 ] || missing="$missing python3"
-ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
+for package in ${*:-chromium-headless-shell chromium etcd-client nghttp2-client golang-cfssl curl jq sudo python3 postgresql}; do
+    is_installed "$package" || missing="$missing $package"
+done
 
 if [ -z "$missing" ]; then
-    echo "system-deps: a browser, etcdctl, h2load, cfssl, curl, jq, sudo, Python and PostgreSQL are there, nothing to do"
+    echo "system-deps: all packages are installed"
     exit 0
 fi
 if ! command -v apt-get >/dev/null 2>&1; then
