@@ -11,11 +11,20 @@ if [ -z "${CONFORMANCE_DIR:-}" ] && [ -d ../shared/conformance ]; then
 fi
 
 cores=$(getconf _NPROCESSORS_ONLN)
+# Tests spend over a third of their time waiting for servers, so there is one more worker than cores.
+workers=$((cores + 1))
+# xdist would start the files with the most tests first. tests/conftest.py starts the longest ones.
+parallel="-n $workers --dist loadfile --no-loadscope-reorder --forked"
+
 reports=$PWD/.data/reports
 rm -rf "$reports"
 mkdir -p "$reports"
 
+# A heading ends the previous step, whose time the summary lists.
+times= current_step= step_began=0
 heading() {
+    [ -z "$current_step" ] || times+=$(printf '%8d s  %s' $((SECONDS - step_began)) "$current_step")$'\n'
+    current_step=$1 step_began=$SECONDS
     printf '\n==== %s (after %d s)\n' "$1" "$SECONDS"
 }
 
@@ -40,6 +49,7 @@ tested() {
 
 summarize() {
     heading "summary"
+    printf 'the time of each step\n%s%8d s  in total\n' "$times" "$SECONDS"
     # Steps that do not call `tested` leave no report.
     if compgen -G "$reports/*.not-run" >/dev/null; then
         .venv/bin/python -m tools.ci_report "$reports"

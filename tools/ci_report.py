@@ -23,6 +23,7 @@ RERUN_SUFFIX: Final = "-rerun"
 NOT_RUN_SUFFIX: Final = ".not-run"
 UNSAFE_SUFFIX: Final = ".unsafe"
 RERUNS_MAX: Final = 3
+SLOWEST_FILES: Final = 10
 MESSAGE_CHARACTERS_MAX: Final = 2000
 
 
@@ -66,15 +67,14 @@ def _listed(listing: Path) -> list[str]:
     return [f"{listing.stem}: {test}" for test in listing.read_text(encoding="utf-8").splitlines()]
 
 
-def _print_times(report: Path) -> None:
-    """Print how long the tests of each folder took, with the longest first."""
+def _print_slowest_files(report: Path) -> None:
+    """Print how long the tests of the slowest files took."""
     seconds: defaultdict[str, float] = defaultdict(float)
     for case in ElementTree.parse(report).iter("testcase"):
-        packages = case.get("classname", "").split(".")[:-1]
-        seconds["/".join(packages[:2])] += float(case.get("time", 0))
-    print(f"{report.stem}: time for each folder, added up over the workers")
-    for folder, total in sorted(seconds.items(), key=lambda item: -item[1]):
-        print(f"{total:8.0f} s  {folder}")
+        seconds[case.get("file", "")] += float(case.get("time", 0))
+    print(f"{report.stem}: the slowest files")
+    for file in sorted(seconds, key=seconds.__getitem__, reverse=True)[:SLOWEST_FILES]:
+        print(f"{seconds[file]:8.0f} s  {file}")
 
 
 def _outcomes(report: Path) -> dict[str, tuple[str, str]]:
@@ -107,7 +107,7 @@ def main(folder: Path) -> int:
         if report.exists() and not session.endswith(RERUN_SUFFIX):
             summary.add_part(report)
             summary.unsafe += _listed(report.with_suffix(UNSAFE_SUFFIX))
-            _print_times(report)
+            _print_slowest_files(report)
     allowed = tomllib.loads(ALLOWED_SKIPS.read_text(encoding="utf-8"))["skip"]
     if os.geteuid() == 0:
         allowed = [entry for entry in allowed if not entry.get("unless_root")]

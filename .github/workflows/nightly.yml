@@ -14,12 +14,14 @@ jobs:
       fail-fast: false
       matrix:
         part:
+          - on-postgres
           - simulator
           - seeds
           - schedules
           - raft
           - mutations
           - fuzzing
+          - applications
           - postgres
           - etcd
           - programs
@@ -41,16 +43,25 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # It installs etcd, PostgreSQL and other programs.
       - run: .ci/nightly ${{ matrix.part }}
 
-  # These parts start containers or create mount namespaces.
+  # These parts start containers, mount file systems or create namespaces.
   as-root:
     strategy:
       fail-fast: false
       matrix:
         part:
-          - tables
+          - server
+          - clients
+          - dashboard
+          - manual
+          - production
+          - recoveries
+          - member-states
           - incidents
           - drills
-          - engine-drills
+          - consumer-drills
+          - worker-drill
+          - postgres-drills
+          - etcd-drill
           - fleet
           - overload
           - availability

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [check, quick, newest-python, slow, production, postgres]
+        step: [check, quick, medium, production, postgres, newest-python]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:

@@ -227,7 +227,7 @@ MAIN = {
         meanwhile=lambda s: s.client.auth.allow_keys(s.name, "readwrite", prefix="shop/"),
     ),
 }
-"""The actions of the main pages, and those that have lost or leaked data; CI runs them."""
+"""The actions of the main pages, and those that have lost or leaked data."""
 
 
 def _schedule(button: str, verb: str, operation: str, state: Step, after: object) -> Action:

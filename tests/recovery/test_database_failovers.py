@@ -127,10 +127,9 @@ async def point_in_time_restore(deployment, application):
     await deployment.restore()
 
 
-def row(recovery, *, replicas=1, ttl=LASTING, is_lossless=False, in_ci=False):
-    marks = () if in_ci else pytest.mark.nightly
+def row(recovery, *, replicas=1, ttl=LASTING, is_lossless=False):
     name = f"{recovery.__name__}-{replicas}"
-    return pytest.param(recovery, replicas, ttl, is_lossless, marks=marks, id=name)
+    return pytest.param(recovery, replicas, ttl, is_lossless, id=name)
 
 
 ROWS = [
@@ -138,7 +137,7 @@ ROWS = [
     row(synchronous_failover, replicas=2, is_lossless=True),
     row(restart_that_looks_like_a_failover, is_lossless=True),
     row(two_switchovers, is_lossless=True),
-    row(seconds_lost, in_ci=True),
+    row(seconds_lost),
     row(seconds_lost, replicas=3),
     row(seconds_lost_in_a_long_outage, ttl=BRIEF),
     row(seconds_lost_and_clients_return_late),

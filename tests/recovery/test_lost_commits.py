@@ -348,8 +348,9 @@ async def changes_in_typescript(scene):
         await process.communicate()
 
 
-IN_CI = [last_message_of_a_checkpoint, changes_in_typescript]
-NIGHTLY = [
+ROWS = [
+    last_message_of_a_checkpoint,
+    changes_in_typescript,
     grant,
     release,
     release_by_the_synchronous_client,
@@ -372,9 +373,7 @@ NIGHTLY = [
 ]
 
 
-@pytest.mark.parametrize(
-    "row", [*IN_CI, *(pytest.param(row, marks=pytest.mark.nightly) for row in NIGHTLY)]
-)
+@pytest.mark.parametrize("row", ROWS)
 async def test_only_a_client_that_saw_a_lost_commit_is_notified(tmp_path, row):
     async with (
         deployed(tmp_path) as deployment,

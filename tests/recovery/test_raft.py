@@ -32,7 +32,6 @@ class Row(NamedTuple):
         size: The number of members.
         slip: The damage, for a scene that takes one.
         remedy: What the product must make the operator do; None if it must simply serve.
-        in_ci: Whether the row runs for every change, and not only nightly.
     """
 
     size: int
@@ -41,13 +40,12 @@ class Row(NamedTuple):
     remedy: str | None = None
     limit: Limit | None = None
     ttl: float = 4
-    in_ci: bool = False
 
 
 TABLE = [
     Row(3, scenes.replace_leader),
     Row(1, scenes.restore),
-    Row(3, scenes.restore, in_ci=True),
+    Row(3, scenes.restore),
     Row(1, scenes.restore_twice),
     Row(3, scenes.restore_twice),
     Row(1, scenes.restore_to_revision),
@@ -58,7 +56,7 @@ TABLE = [
     # A single server.
     Row(1, scenes.on_all, slips.nothing),
     Row(1, scenes.on_all, slips.truncate_between_records, "salvage"),
-    Row(1, scenes.on_all, slips.truncate_in_header, "salvage", in_ci=True),
+    Row(1, scenes.on_all, slips.truncate_in_header, "salvage"),
     Row(1, scenes.on_all, slips.empty_segment, "salvage"),
     Row(1, scenes.on_all, slips.delete_segment, "salvage"),
     Row(1, scenes.on_all, slips.delete_state, "restore"),
@@ -76,7 +74,7 @@ TABLE = [
     Row(3, scenes.on_joiner, slips.delete_state, "replace"),
     Row(3, scenes.beside_laggard, slips.nothing),
     Row(3, scenes.beside_laggard, slips.truncate_between_records, "replace"),
-    Row(3, scenes.beside_laggard, slips.delete_segment, "replace", in_ci=True),
+    Row(3, scenes.beside_laggard, slips.delete_segment, "replace"),
     Row(3, scenes.beside_laggard, slips.delete_state),
     Row(3, scenes.beside_laggard, slips.wipe, "replace"),
     # All three members.
@@ -86,7 +84,7 @@ TABLE = [
     Row(3, scenes.on_all, slips.delete_state),
     Row(3, scenes.wipe_all, limit=EMPTIED),
     # Slips in the procedures.
-    Row(3, scenes.restore_one_alone, remedy="replace", in_ci=True),
+    Row(3, scenes.restore_one_alone, remedy="replace"),
     Row(3, scenes.restore_one_with_cluster_flags, remedy="replace"),
     Row(3, scenes.recover_while_holders_work, ttl=30),
 ]
@@ -94,8 +92,7 @@ TABLE = [
 
 def case(row):
     name = "-".join(part.__name__ for part in (row.scene, row.slip) if part)
-    marks = () if row.in_ci else pytest.mark.nightly
-    return pytest.param(row, id=f"{name}-{row.size}", marks=marks)
+    return pytest.param(row, id=f"{name}-{row.size}")
 
 
 @pytest.mark.slow

@@ -37,6 +37,7 @@ class Selection:
         assert not unknown, "jobs must select tests by path and by marker"
         self._markers = compile(arguments[arguments.index("-m") + 1] or "True", "-m", "eval")
         self.paths = [word for word in arguments if word.startswith("tests/")] or ["tests"]
+        self.has_profile = "--profile=production" in arguments
         self._ignored = [word.split("=")[1] for word in arguments if word.startswith("--ignore=")]
 
     def __contains__(self, case: Case) -> bool:

@@ -102,7 +102,8 @@ UNSAFE = "a safety test has failed"
         ("chaos", "slow", "collide_in_cleanup()", 1, UNSAFE),
         ("docs", "guarantee('fencing')", "os._exit(1)", 1, UNSAFE),
         ("chaos", "slow", "collide()", 0, "passed only in a rerun"),
-        ("docs", "slow", "assert False", 0, " s  tests/docs"),
+        ("docs", "slow", "assert False", 0, " s  tests/docs/test_suite.py"),
+        ("docs", "slow", "pass", 0, " s  quick\n"),
     ],
 )
 def test_a_safety_test_may_not_fail_once(tmp_path, folder, marker, failure, status, line):

@@ -10,8 +10,8 @@ import pytest
 from tests.shape.source import ROOT, files
 
 PROMISED = (
-    "run test test-full test-nightly check fix ci bench drill sim soak raft-check cluster demo "
-    "dist system-deps clean lock dashboard fuzz-parsers fuzz-requests"
+    "run test test-full test-deferred test-nightly check fix ci bench drill sim soak raft-check "
+    "cluster demo dist system-deps clean lock dashboard fuzz-parsers fuzz-requests"
 ).split()
 
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")

@@ -3,4 +3,4 @@
 import pytest
 
 VARIANT = (pytest.mark.nightly, pytest.mark.variant)
-"""For an expensive case that CI covers with another installer, Python, release or size."""
+"""For an expensive case that repeats a test with another installer, Python, release or size."""

@@ -1,7 +1,7 @@
 """A pytest plugin that keeps `make test` from importing files that have no quick tests.
 
 Markers are normally read after the import, which each worker process pays for separately.
-Every other selection, including those of `make ci`, still imports all files.
+Every other selection still imports all files.
 """
 
 import re

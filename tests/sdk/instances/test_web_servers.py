@@ -312,7 +312,7 @@ TWO_WORKERS = {
     "hypercorn": (["hypercorn", "-w", "2"], "--max-requests"),
 }
 """How to start each server, and its flag that recycles workers."""
-IN_CI = {
+MAIN_ROWS = {
     "uvicorn-stop-paired",
     "gunicorn-reload-paired",
     "hypercorn-stop-paired",
@@ -347,7 +347,7 @@ async def chosen_ports(client: Client) -> set[int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "row", [pytest.param(row, marks=() if row in IN_CI else VARIANT) for row in ROWS]
+    "row", [pytest.param(row, marks=() if row in MAIN_ROWS else VARIANT) for row in ROWS]
 )
 async def test_workers_finish_their_shutdown_and_calls_go_where_they_are_served(
     row: str,
