@@ -74,6 +74,8 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
         if is_main:
             install_later_handler(way)
             client.cluster.ping()
+        else:
+            is_ready.wait()  # A test skips all events before "ready".
         try:
             while True:
                 if way != "stubborn":
@@ -104,7 +106,7 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
                 child.join()
         work(term)
 
-    fork = multiprocessing.get_context("fork")
+    fork, is_ready = multiprocessing.get_context("fork"), threading.Event()
 
     def run() -> None:
         client.elections.run(name, lead, ttl=3 if way == "hanging" else TTL)
@@ -124,6 +126,7 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
             client.cluster.ping()
         install_later_handler(way)
         say("ready")
+        is_ready.set()
         thread.join()
 
 
