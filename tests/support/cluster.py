@@ -16,13 +16,13 @@ from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
-from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator.server.server import Server, listen
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.support import production
 from tests.support.member import Running
+from tests.support.small_segments import SmallSegments
 from tests.support.users import PASSWORD, Guarded
 from tests.support.waiting import until
 
@@ -30,7 +30,7 @@ NAMES = ("a", "b", "c")
 CLUSTER = ",".join(f"{name}=http://{name}:2380" for name in NAMES)
 
 
-class Machine(SystemEnvironment):
+class Machine(SmallSegments):
     """The real machine, except for its network to the other members."""
 
     def __init__(self, switchboard: MemorySwitchboard) -> None:

@@ -24,6 +24,7 @@ from coordinator.server.serving import Serving
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
 from tests.support import production
 from tests.support.raw_clients import Answer, Raw, Socket
+from tests.support.small_segments import SmallSegments
 from tests.support.waiting import until
 
 
@@ -138,7 +139,7 @@ async def running(
         settings = production.settings() | settings
     config = Config(data_dir=str(folder), **settings)
     sockets = listen(config)
-    node = Node(config, [domain.domain for domain in domains], RaftEngine())
+    node = Node(config, [domain.domain for domain in domains], RaftEngine(), SmallSegments())
     await node.start()
     app = build_app(node, domains, limits)
     probe_sockets = listen_for_probes(config)
