@@ -11,8 +11,8 @@ if [ -z "${CONFORMANCE_DIR:-}" ] && [ -d ../shared/conformance ]; then
 fi
 
 cores=$(getconf _NPROCESSORS_ONLN)
-# Tests spend over a third of their time waiting for servers, so there is one more worker than cores.
-workers=$((cores + 1))
+# Tests spend over a third of their time waiting for servers, so there are more workers than cores.
+workers=$((cores + 2))
 # xdist would start the files with the most tests first. tests/conftest.py starts the longest ones.
 parallel="-n $workers --dist loadfile --no-loadscope-reorder --forked"
 
