@@ -8,6 +8,7 @@ import yaml
 from tests.shape.ci_jobs import Case, collect, selection_of_make, selections_of_script
 from tests.shape.source import ROOT
 from tests.support import tiers
+from tests.support.quick_collection import mentions_production
 
 pytestmark = pytest.mark.timeout(600)  # The first test that needs it imports every test file.
 
@@ -71,6 +72,8 @@ def test_some_job_gives_every_production_test_the_profile(cases, jobs):
     marked = [case for case in cases if "production" in case.markers]
     assert marked
     assert [case.id for case in marked if not is_selected(case, with_profile)] == []
+    files = {case.id.partition("::")[0] for case in marked}
+    assert [file for file in files if not mentions_production(ROOT / file)] == []
 
 
 def test_ci_runs_exactly_the_tests_that_are_not_deferred(cases, steps):

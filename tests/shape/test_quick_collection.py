@@ -1,4 +1,4 @@
-"""`make test` avoids importing only those files that cannot have a quick test."""
+"""A session avoids importing only those files that cannot have a selected test."""
 
 from unittest.mock import Mock
 
@@ -40,3 +40,12 @@ def test_a_file_that_is_marked_as_a_whole_is_ignored_only_by_make_test(tmp_path,
 )
 def test_a_file_that_may_have_quick_tests_is_imported(tmp_path, source):
     assert is_ignored(tmp_path, source) is None
+
+
+def test_a_file_without_the_marker_is_ignored_only_if_the_marker_is_required(tmp_path):
+    plain, marked = "def test_one(): ...\n", "pytestmark = pytest.mark.production\n"
+    for markexpr in ("production", "production and not deferred"):
+        assert is_ignored(tmp_path, plain, markexpr)
+        assert is_ignored(tmp_path, marked, markexpr) is None
+    for markexpr in ("not production", "production or slow", "production and not slow or medium"):
+        assert is_ignored(tmp_path, plain, markexpr) is None
