@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-__version__ = "0.15.0"
+__version__ = "0.16.0"
 
 _CARRIED_SDK = Path(__file__).parent / "_sdk"
 """A wheel of the server has the SDK of its own release here (tools/hatch_build.py)."""

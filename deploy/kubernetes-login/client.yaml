@@ -22,7 +22,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: orders
-      image: coordinator:0.15.0
+      image: coordinator:0.16.0
       command: [coordctl, auth, whoami]
       env:
         - name: COORDINATOR_ENDPOINTS
