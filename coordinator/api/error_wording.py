@@ -127,9 +127,11 @@ WORDING = {
     "topic {} is full: consumer group {} holds its messages from {} on, until it has handled "
     "them": (
         "topic {0} is full: consumer group {1} has not yet processed its backlog, which starts at"
-        " message {2}. Start or repair its consumers (see `coordctl consumer show {1}`), remove "
-        "the group if it is obsolete, or raise the topic's limits"
+        " message {2}. Start or repair its consumers, remove the group if it is obsolete, or raise "
+        "the topic's limits"
     ),
+    "{} Start or repair its consumers (see `coordctl consumer show {}`), or remove the group if it "
+    "is obsolete": "{0} Start or repair its consumers, or remove the group if it is obsolete",
     "{}: needs topic:operate on the former patterns of consumer group {}, until a user who has it "
     "rewinds the group": (
         "{}: consumer group {} may still have messages from its former patterns, so this needs "

@@ -15,6 +15,7 @@ from coordinator.domains.limits.refills import Refills
 from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.domains.topics.quotas.duty import QuotaDuty
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram
 from coordinator.node.cluster_view import MembershipEnded
@@ -280,6 +281,7 @@ class Cluster:
             Refills(node).tick,
             Prober(node, self.ports.ask).tick,
             DueMessages(node).tick,
+            QuotaDuty(node).tick,
         ]
         return node
 

@@ -17,6 +17,6 @@ topics. A subscriber must learn what it has missed, so `traces` summarizes the t
 and `forgotten_gaps` reports them. `lost_messages` does the same after a database failover.
 
 The subpackages build on this. `consumers` shares messages among workers, `planned` publishes them
-later, and `retention_rules` sets limits by pattern. `signals` uses the names and permissions of
-topics, but stores nothing.
+later, `retention_rules` sets limits by pattern, and `quotas` fits messages into a quota. `signals`
+uses the names and permissions of topics, but stores nothing.
 """

@@ -32,7 +32,7 @@ MESSAGE_HEAD_BYTES_MAX: Final = 64
 _GROUP_STATE: Final = (
     *("cursor", "ready", "indexed", "queued", "deferred", "sweep", "holders", "dead_bytes"),
     *("batch", "again", "later", "aside", "stray", "overflow", "busy", "parked", "held"),
-    *("suspects", "holding", "holds_changed"),
+    *("suspects", "holding", "holds_changed", "lagging"),
 )
 
 
@@ -66,7 +66,7 @@ ACCOUNTING: Final = Accounting(
     kinds={
         "topic": objects("topics", _topic_bytes),
         **dict.fromkeys(
-            ("floor", "leftovers", "ids", "rules", "idle", "survey"), overhead("topics")
+            ("floor", "leftovers", "ids", "rules", "idle", "survey", "surveyed"), overhead("topics")
         ),
         **dict.fromkeys((traces.KIND, traces.SUMMARIES), overhead("topics")),
         "message": objects("messages"),

@@ -1,4 +1,4 @@
-"""The findings of topics: subscribers that take no messages, and those of consumer groups."""
+"""The findings of topics: hanging subscribers, shortened histories, and those of groups."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
-from coordinator.api.monitoring.domain_events import DomainEvents, resolved
+from coordinator.api.monitoring.domain_events import DomainEvents, Find, resolved
 from coordinator.api.monitoring.formatting import counted, in_namespace, span
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import findings as consumers
 from coordinator.domains.topics.outstanding import Outstanding
+from coordinator.domains.topics.quotas.findings import KIND as SHORTENED
+from coordinator.domains.topics.quotas.findings import shortest_histories
 from coordinator.domains.topics.subscriptions import feeds
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
@@ -87,11 +89,17 @@ class HangingSubscribers:
         )
 
 
+def _finder(node: Node) -> Find:
+    finders = HangingSubscribers(node).find, shortest_histories(node).find
+    return lambda now_ms: (finding for find in finders for finding in find(now_ms))
+
+
 EVENTS = DomainEvents(
-    find=lambda node: HangingSubscribers(node).find,
+    find=_finder,
     scan=consumers.ConsumerScan,
     resolutions={
         "subscriber_stuck": resolved("a subscriber of {name} was stuck for {duration}"),
+        SHORTENED: resolved("a quota shortened the history of topic {name} for {duration}"),
         **consumers.RESOLUTIONS,
     },
     readers={consumers.DOMAIN: consumers.may_read},

@@ -6,7 +6,7 @@
 ``(ns, topics, floor)``                        the floor: the highest sequence of any
                                                deleted topic whose record is gone
 ``("", topics, floor, ns)``                    the same for a namespace that was removed
-``(ns, topics, survey, "")``                   the progress of `quota_retention`
+``(ns, topics, survey, "")``                   the progress of `quotas.before_11`
 ``(ns, topics, age|trim|forget, name)``        keys of timers; no records
 =============================================  ===========================================
 
@@ -95,6 +95,8 @@ class TopicRecord(Struct, array_like=True):
         set_limits: The limits that were set explicitly or by a rule, from format 10.
         released: A sequence up to which no indexed group holds messages, and the revision at which
             that was found; see `consumers.holding`.
+        slowest_group: The group that was last found to hold its oldest message, if it has many.
+        removed_by_quota: How many messages a quota has deleted before their age, from format 11.
     """
 
     retention: Retention
@@ -112,6 +114,8 @@ class TopicRecord(Struct, array_like=True):
     skips_to_origin: bool = False
     set_limits: list[str] = []
     released: tuple[int, int] = (0, 0)
+    slowest_group: str = ""
+    removed_by_quota: int = 0
 
     @property
     def has_default_retention(self) -> bool:
@@ -359,6 +363,11 @@ def stored_bytes(size: int, count: int, topic: str) -> int:
     return size + count * (OVERHEAD_BYTES + _KEY_AND_HEAD_BYTES + len(topic))
 
 
+def stored_size(record: KeyValue) -> int:
+    """Return what a stored record counts toward a quota."""
+    return len(record.key) + len(record.value) + OVERHEAD_BYTES
+
+
 def message_view(topic: str, record: KeyValue) -> TopicMessage:
     """Return the API's view of a stored message."""
     message = decode_message(record.value)
@@ -385,6 +394,7 @@ def bounds(records: Records, namespace: str, topic: str, record: TopicRecord) ->
 def topic_view(records: Records, namespace: str, topic: str, record: TopicRecord) -> TopicInfo:
     """Return the API's view of a topic."""
     info = TopicInfo(namespace, topic, record.retention, created_ms=record.created_ms)
+    info.removed_by_quota = record.removed_by_quota
     first = first_message(records, namespace, topic, record.first_sequence)
     if first is None:
         info.first_sequence = record.first_sequence
@@ -394,9 +404,9 @@ def topic_view(records: Records, namespace: str, topic: str, record: TopicRecord
     assert last is not None
     info.first_sequence, info.last_sequence = sequence_of(first.key), sequence_of(last.key)
     info.messages = record.distance(info.first_sequence, info.last_sequence) + 1
-    newest = decode_head(last.value)
-    info.bytes = newest.cumulative - decode_head(first.value).bytes_before
-    info.last_message_ms = newest.timestamp_ms
+    oldest, newest = decode_head(first.value), decode_head(last.value)
+    info.bytes = newest.cumulative - oldest.bytes_before
+    info.first_message_ms, info.last_message_ms = oldest.timestamp_ms, newest.timestamp_ms
     return info
 
 

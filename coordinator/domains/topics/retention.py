@@ -114,15 +114,18 @@ def find_pushed_out(
     if not pushed_out:
         return []
     released, newest = record.released, model.sequence_of(pushed_out[-1].key)
-    groups = groups_behind(txn, namespace, topic, record, newest)
+    live = [one for one in pushed_out if model.sequence_of(one.key) >= record.first_sequence]
+    stops_early, groups = txn.format >= features.SHARED_QUOTAS, []
+    for group in groups_behind(txn, namespace, topic, record, newest):
+        groups.append(group)
+        for message in live if stops_early else ():
+            group.check_room(record, message, sequence)
     if record.released != released:
         model.write_topic(txn, namespace, topic, record)
-    if groups:
-        live = [one for one in pushed_out if model.sequence_of(one.key) >= record.first_sequence]
-        for message, group in product(live, groups):
-            group.check_room(record, message, sequence)
-        for message, group in product(live[: model.PUBLISH_TRIM_MAX], groups):
-            group.keep(message)
+    for message, group in product(() if stops_early else live, groups):
+        group.check_room(record, message, sequence)
+    for message, group in product(live[: model.PUBLISH_TRIM_MAX], groups):
+        group.keep(message)
     return pushed_out
 
 
@@ -156,8 +159,8 @@ def trim(
 ) -> None:
     """Delete a slice of the excess messages, and set the timer if there are more.
 
-    The messages up to the sequence ``surplus_up_to`` also count as excess. The caller writes the
-    changed record.
+    In format 10, the messages up to the sequence ``surplus_up_to`` also count as excess. The caller
+    writes the changed record.
     """
     newest = model.last_message(txn, namespace, topic, record.first_sequence)
     last = record.first_sequence - 1 if newest is None else model.sequence_of(newest.key)
@@ -174,7 +177,7 @@ def trim(
 
     over, excess = 0, list(takewhile(is_excess, oldest))
     up_to = model.sequence_of(excess[-1].key) if excess else 0
-    groups = groups_behind(txn, namespace, topic, record, up_to) if excess else []
+    groups = list(groups_behind(txn, namespace, topic, record, up_to)) if excess else []
     for message in excess:
         is_retained = model.sequence_of(message.key) >= record.first_sequence
         if is_retained and any(group.blocks(record, message) for group in groups):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from coordinator.api.totals.grants import name_of
 from coordinator.api.totals.tally import Named, NamedTally
 from coordinator.domains.topics import model
+from coordinator.domains.topics.quotas.findings import shortest_histories
 from coordinator.domains.topics.signals.exchange import exchange_of
 from coordinator.domains.topics.subscriptions import feeds
 from coordinator.metrics import by_label
@@ -27,6 +28,7 @@ class TopicTally(NamedTally):
     Attributes:
         topics: How many topics there are.
         published: How many messages have been published.
+        removed_by_quota: How many a quota has deleted before their age.
     """
 
     domain = model.DOMAIN
@@ -36,7 +38,7 @@ class TopicTally(NamedTally):
 
     def __init__(self) -> None:
         self.topics = 0
-        self.published = 0
+        self.published = self.removed_by_quota = 0
         self._by_topic: dict[bytes, int] = {}
         """The messages published in each topic, by the prefix of their keys."""
 
@@ -47,6 +49,18 @@ class TopicTally(NamedTally):
             "coordinator_messages_published_total",
             "Messages published.",
             lambda: self.published,
+        )
+        metrics.counter(
+            "coordinator_messages_removed_by_quota_total",
+            "Messages that a quota has deleted before their maximum age.",
+            lambda: self.removed_by_quota,
+        )
+        histories = shortest_histories(node)
+        metrics.gauge(
+            "coordinator_topic_shortest_history_seconds",
+            "Shortest history among the topics that a quota has shortened in the last 15 minutes; "
+            "0 if there is none.",
+            lambda: min((ms for _, ms in histories.topics(node.replica.wall_ms)), default=0) / 1000,
         )
         metrics.gauge(
             "coordinator_subscriptions",
@@ -69,6 +83,9 @@ class TopicTally(NamedTally):
         """Count a topic that was created or deleted, or a message that was published."""
         if kind == "topic":
             self.topics += _exists(after) - _exists(before)
+            if before is not None and after is not None:
+                old, new = model.decode_topic(before.value), model.decode_topic(after.value)
+                self.removed_by_quota += max(0, new.removed_by_quota - old.removed_by_quota)
             if after is None and before is not None:
                 namespace, _, _, name = map(str, systemkey.unpack(before.key))
                 self._by_topic.pop(model.messages(namespace, name)[0], None)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.state import growth
 from coordinator.state.grants import finished_tickets
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.state.quotas.kinds import OVERDRAFT_SHARE
 from coordinator.wire import features
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol import auth
@@ -64,6 +65,13 @@ def apply_at_quota(txn: EntryTxn, command: Any) -> Any:
     if may_be_settings and changes_only_settings(txn):
         return result
     if has_room and _grown_titles(txn).isdisjoint(machine.usage.message_titles):
+        return result
+    overdraft_end = machine.quota_bytes + machine.quota_bytes // OVERDRAFT_SHARE
+    if (
+        txn.may_overdraw
+        and not machine.has_space_alarm
+        and machine.keyspace.live_bytes < overdraft_end
+    ):
         return result
     end = machine.quota_bytes + growth.room_bytes(machine.quota_bytes)
     if has_room and txn.is_consumer and machine.keyspace.live_bytes < end:

@@ -6,6 +6,7 @@ import sys
 from collections import defaultdict
 from typing import Final
 
+from coordinator.state.quotas.kinds import Gauge
 from coordinator.state.quotas.owners import KEYS
 from coordinator.state.quotas.records import NAMESPACE, PREFIX, QuotaRecord
 from coordinator.wire.quota_limits import allowance_of
@@ -69,6 +70,15 @@ class Account(Counter):
     def allowance_bytes(self) -> int:
         """The limit on the overhead."""
         return allowance_of(self.byte_limit)
+
+    def gauges(self, change: Counter) -> list[Gauge]:
+        """Return the three limits, each with its usage after a change."""
+        overhead = self.overhead_bytes + change.overhead_bytes
+        return [
+            Gauge("bytes", self.bytes + change.bytes, self.byte_limit),
+            Gauge("objects", self.objects + change.objects, self.object_limit),
+            Gauge("overhead_bytes", overhead, self.allowance_bytes),
+        ]
 
     def is_allowance_used(self, title: str, added_bytes: int = 0) -> bool:
         """Return whether the overhead of a kind, with some more of it, must not grow.

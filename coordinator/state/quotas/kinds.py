@@ -38,9 +38,21 @@ from coordinator_sdk.protocol.kv import KeyValue
 
 Measure = Callable[[KeyValue], int]
 """Returns the counted bytes of a record; the rest of it is overhead."""
-Writer = Literal["publisher", "consumer", "other"]
-"""Who adds data. If messages fill a quota, the consumers that hold them may add a few more, and
-other data has room beside all messages."""
+Writer = Literal["publisher", "consumer", "overdraft", "other"]
+"""Who adds data. Other data has room beside all messages. Messages that free space or can be
+deleted again may use the *overdraft*; in format 10, consumers had a smaller room instead."""
+CLUSTER: Final = ""
+"""Stands for the cluster's quota where the namespace of a quota is expected."""
+OVERDRAFT_SHARE: Final = 8
+"""The overdraft is the quota divided by this."""
+
+
+class Gauge(NamedTuple):
+    """One limit of a quota: its unit, how much of it is used, and its size."""
+
+    unit: Literal["bytes", "objects", "overhead_bytes"]
+    used: int
+    limit: int
 
 
 class RecordKind(NamedTuple):

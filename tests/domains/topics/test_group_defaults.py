@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from coordinator.api.error_wording import for_client
-from coordinator.domains.topics import model, quota_retention, retention
+from coordinator.domains.topics import model, retention
+from coordinator.domains.topics.quotas import before_11 as quota_retention
 from coordinator.domains.topics.consumers import group_patterns, holding, operations, records
 from coordinator.wire import features
 from coordinator_sdk.errors import Conflict, Exhausted, NoSpace, TopicFull

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.domains.topics import model, quota_retention
+from coordinator.domains.topics import model
+from coordinator.domains.topics.quotas import before_11 as quota_retention
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import NoSpace

@@ -82,7 +82,7 @@ def check_quotas(record: Record) -> list[str]:
 
 def check_nothing(check: Any) -> Any:
     """Every entry passes."""
-    return lambda table, ledger, has_room_beside_messages, is_consumer: None
+    return lambda table, ledger, has_room_beside_messages, publisher: None
 
 
 def count_nothing(count_steps: Any) -> Any:

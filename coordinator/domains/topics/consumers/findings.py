@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from itertools import repeat
+from itertools import product, repeat
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -23,6 +23,7 @@ from coordinator.api.monitoring.thresholds import BACKLOG_AGE_MS, RECENT_MS, STA
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import acknowledgements, progress, records, rules
 from coordinator.domains.topics.consumers.totals import FILTERED_PAIR_COST
+from coordinator.state.quotas.kinds import CLUSTER
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import features, systemkey
 
@@ -384,6 +385,9 @@ class ConsumerScan(ObjectScan):
 
     def _check_holds(self, place: Name, group: ConsumerGroupRecord) -> Steps[ClusterFinding | None]:
         view, namespace, machine = self.view, place[0], self.node.machine
+        marks = product(records.patterns_of(group), (namespace, CLUSTER))
+        if any(view.get(records.mark_key(*place, pattern, scope)) for pattern, scope in marks):
+            return self._filling(place, "their share of a quota. Publishing to its topics fails")
         firsts: dict[str, int] = {}
         for topic in progress.unread_topics(view, *place, group, group.patterns):
             if unread := progress.first_unread(view, *place, group, topic):
@@ -417,12 +421,14 @@ class ConsumerScan(ObjectScan):
         share, what = max(shares)
         if share < FILLING_SHARE or count < 2:
             return None
+        return self._filling(place, f"{min(share, 1):.0%} of {what}. Publishing will soon fail")
+
+    def _filling(self, place: Name, what: str) -> ClusterFinding:
         return self.finding(
             FILLING,
             place,
             self.now_ms,
-            f"Consumer group {_named(place)} holds unhandled messages that fill "
-            f"{min(share, 1):.0%} of {what}. When that is full, publishing fails",
+            f"Consumer group {_named(place)} holds unhandled messages that fill {what}",
             "Start or repair its consumers, or remove an obsolete group. Show its backlog",
             coordctl("consumer show", *place),
         )

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from coordinator.state.domain import DomainTxn
+    from coordinator.state.quotas.kinds import Writer
     from coordinator_sdk.protocol.kv import KeyValue
 
 PARKED_MAX: Final = 1000
@@ -386,9 +387,10 @@ class OpenGroup:
             self.miss(item)
             return True
         size = len(message.value) + len(item.reason) + DEAD_OVERHEAD_BYTES
+        writer: Writer = "overdraft" if txn.format >= features.SHARED_QUOTAS else "consumer"
         # A replayed letter has been counted all along.
         is_over_quota = not item.is_kept and bool(
-            txn.quota_refusal(self.namespace, writer="consumer" if record.hold else "publisher")
+            txn.quota_refusal(self.namespace, writer=writer if record.hold else "publisher")
             or txn.quota_refusal(self.namespace, records.DEAD_USAGE_KIND)
         )
         # Letters leave half of the reserve above the quota to the consumers that free space.

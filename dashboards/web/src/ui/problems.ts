@@ -14,6 +14,7 @@ const LABELS: Record<string, string> = {
   consumer_stalled: "Stalled",
   backlog_growing: "Falling behind",
   backlog_filling: "Filling its topic",
+  history_shortened: "Shortened by a quota",
   dead_letters: "New dead letters",
   schedule_failing: "Failing",
   schedule_missed: "Missed runs",

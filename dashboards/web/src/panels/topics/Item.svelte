@@ -67,6 +67,12 @@
             {max_idle_ms ? `deletes this topic after ${span(max_idle_ms)} without a publish` : "applies"}.
           </span>
         {/if}
+        {#if current.removed_by_quota}
+          <span data-fact="history">
+            A quota has deleted {plural(current.removed_by_quota, "message")} early. The oldest one left was
+            published <Since ms={current.first_message_ms} /> ago.
+          </span>
+        {/if}
         {#if current.last_message_ms}Last message: <Since ms={current.last_message_ms} /> ago.{/if}
         {#if typeof rate === "number"}Publish rate: <strong data-fact="rate">{perSecond(rate)}</strong>.{/if}
       </span>

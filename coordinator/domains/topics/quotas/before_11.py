@@ -1,29 +1,29 @@
-"""Fits the topics that have the default retention into their quota. Pure.
+"""How formats 7 to 10 make room for messages under a quota, inside ``apply``. Pure.
 
-Together, these topics of a namespace keep at most `KEPT_PER_FREE` times what the quota has left.
-That is three quarters of the room that other data leaves, so they shrink as that data grows. The
-largest topics lose their oldest messages first. Held messages stay, and so does the newest one.
+From format 7, a work queue deletes its acknowledged messages when a quota runs out, unless another
+group holds them.
 
-Publishes and acknowledgements do this work, and only in their own namespace. Each measures one page
-of topics, besides its own topic and the largest one seen so far, and estimates the rest from that.
+In format 10, the topics with the default retention together keep at most `KEPT_PER_FREE` times what
+the quota has left, and the largest lose their oldest messages first. Each publish or
+acknowledgement measures one page of topics, besides its own topic and the largest one seen so far,
+and estimates the rest from that.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec import Struct
 
 from coordinator.domains.topics import model, retention
-from coordinator.domains.topics.consumers import quota_relief
-from coordinator.domains.topics.consumers.holding import REMEDY, groups_behind
+from coordinator.domains.topics.consumers import holding
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import features
 
 if TYPE_CHECKING:
-    from coordinator.state.domain import DomainCommand, DomainTxn
+    from coordinator.state.domain import DomainTxn
+    from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.topics import TopicPublish
 
 KEPT_PER_FREE: Final = 3
@@ -32,6 +32,15 @@ START_PERCENT: Final = 100 * KEPT_PER_FREE // (KEPT_PER_FREE + 1)
 PAGE_TOPICS: Final = 100
 PAUSE_MAX: Final = 256 << 10
 """Publishes pause the work until the free room has changed by a sixteenth, or by this much."""
+EXAMINED_MIN: Final = 1000
+"""How many messages of a queue an entry may examine, if it publishes nothing large."""
+NEARLY_FULL_PERCENT: Final = 90
+"""Acknowledgements leave the rest of a quota to other writes, such as the results of tasks."""
+REMEDY: Final = (
+    "Start or repair its consumers (see `coordctl consumer show {0}`), or remove the group if it "
+    "is obsolete"
+)
+"""This text is stored for retries, and is reworded for clients."""
 
 
 class _Survey(Struct, array_like=True):
@@ -56,21 +65,22 @@ _decode = msgspec.msgpack.Decoder(_Survey).decode
 
 def after_publish(txn: DomainTxn, command: TopicPublish) -> None:
     """Make room for a message, at the cost of default retention first and then of work queues."""
-    if txn.uses_quota(command.namespace, START_PERCENT):
-        make_room(txn, command.namespace, command.topic, len(command.payload))
-        quota_relief.after_publish(txn, command)
+    namespace, topic, size = command.namespace, command.topic, len(command.payload)
+    if txn.format >= features.SHARED_QUOTAS or not txn.uses_quota(namespace, START_PERCENT):
+        return
+    make_room(txn, namespace, topic, size)
+    if txn.uses_quota(namespace, 100) and topic in (queues := holding.work_queues(txn, namespace)):
+        for queue in dict.fromkeys([topic, *queues[: holding.HOLDERS_MAX]]):
+            _trim(txn, namespace, queue, 100, EXAMINED_MIN + size // OVERHEAD_BYTES)
 
 
-def then_making_room(acknowledging: DomainCommand) -> DomainCommand:
-    """Make a command that settles messages also delete them, if a quota is nearly full."""
-
-    def apply(txn: DomainTxn, command: Any) -> Any:
-        result = acknowledging.apply(txn, command)
-        if txn.uses_quota(command.namespace, quota_relief.NEARLY_FULL_PERCENT):
-            make_room(txn, command.namespace)
-        return result
-
-    return replace(acknowledging, apply=apply)
+def after_acknowledgement(txn: DomainTxn, namespace: str, group: str) -> None:
+    """Trim a group's topic if it is a work queue, and then others, if a quota is nearly full."""
+    is_nearly_full = txn.uses_quota(namespace, NEARLY_FULL_PERCENT)
+    if is_nearly_full and group in holding.work_queues(txn, namespace):
+        _trim(txn, namespace, group, NEARLY_FULL_PERCENT, EXAMINED_MIN)
+    if txn.uses_quota(namespace, NEARLY_FULL_PERCENT):
+        make_room(txn, namespace)
 
 
 def make_room(txn: DomainTxn, namespace: str, published: str = "", size: int = 0) -> None:
@@ -132,7 +142,8 @@ def _shrink(txn: DomainTxn, namespace: str, topic: str, amount: int, in_objects:
     assert record is not None, "it has a size"
     oldest = model.first_message(txn, namespace, topic, record.first_sequence)
     assert oldest is not None, "it has a size"
-    for group in groups_behind(txn, namespace, topic, record, model.sequence_of(oldest.key)):
+    sequence = model.sequence_of(oldest.key)
+    for group in list(holding.groups_behind(txn, namespace, topic, record, sequence)):
         if group.blocks(record, oldest):
             return group.name
     for message in txn.scan(*model.messages(namespace, topic), limit=retention.SLICE_MAX):
@@ -142,3 +153,28 @@ def _shrink(txn: DomainTxn, namespace: str, topic: str, amount: int, in_objects:
     retention.trim(txn, namespace, topic, record, model.sequence_of(message.key))
     model.write_topic(txn, namespace, topic, record)
     return ""
+
+
+def _trim(txn: DomainTxn, namespace: str, topic: str, percent: int, limit: int) -> None:
+    record = model.read_topic(txn, namespace, topic)
+    if record is None or not txn.uses_quota(namespace, percent):
+        return
+    groups = holding.holding_groups(txn, namespace, topic)
+    leaving: list[KeyValue] = []
+    for message in txn.scan(*model.messages(namespace, topic, record.first_sequence), limit)[:-1]:
+        holders = [group for group in groups if group.holds(message)]
+        if not all(each.may_keep(message) or not each.blocks(record, message) for each in holders):
+            break
+        leaving.append(message)
+        if holders:
+            continue
+        holding.skip_removed(txn, namespace, topic, record, leaving)
+        for each in leaving:
+            for group in groups:
+                group.keep(each)
+            txn.delete(each.key)
+        leaving, record.first_sequence = [], model.sequence_of(message.key) + 1
+        record.removal = model.removal_up_to(message, txn.revision)
+        if not txn.uses_quota(namespace, percent):
+            break
+    model.write_topic(txn, namespace, topic, record)
