@@ -164,6 +164,17 @@ def test_a_consumer_group_is_operated_from_its_page(tab: Tab, client: Client) ->
     assert "operated" not in [one.name for one in client.consumers.list()]
 
 
+def test_a_topic_shows_what_a_quota_has_deleted(tab: Tab) -> None:
+    with Client(tab.url, namespace="tight") as client:
+        client.quotas.set(max_bytes=200_000)
+        for _ in range(30):
+            client.topics.publish("logs", bytes(10_000))
+        tab.open("topics", "logs", query="?namespace=tight")
+        expect(tab.fact("history")).to_contain_text(re.compile(r"deleted \d+ messages"))
+        client.topics.delete("logs")
+        client.quotas.remove()
+
+
 def test_a_topic_shows_its_retention_rule(tab: Tab, client: Client) -> None:
     """Editing another limit than the age leaves the idle deletion in force."""
     client.topics.set_rule("ruled.>", max_messages=5, max_idle=7200)

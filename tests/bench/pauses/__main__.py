@@ -18,7 +18,15 @@ import uvloop
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.auth import AuthInit
 from tests.bench.measure import machine_facts
-from tests.bench.pauses import access_loads, grant_loads, key_loads, leadership, table, topic_loads
+from tests.bench.pauses import (
+    access_loads,
+    full_quota,
+    grant_loads,
+    key_loads,
+    leadership,
+    table,
+    topic_loads,
+)
 from tests.bench.pauses.bystander import PASSWORD, Pause, bystander, root_client
 from tests.bench.pauses.driver import Driver, Loads
 from tests.bench.server import Server, serving
@@ -39,8 +47,8 @@ GROUPS: dict[str, Callable[[Driver], Loads]] = {
     "sessions": grant_loads.sessions,
     "users": access_loads.users,
 }
-NAMES = (*GROUPS, "leadership")
-"""All groups. The last one needs no server."""
+NAMES = (*GROUPS, "quota", "leadership")
+"""All groups. Of the last two, one needs three members, and the other none."""
 FACTOR_MAX = 2
 """With ``--check``, a pause above the goal may be this many times as long as the table states."""
 
@@ -63,6 +71,8 @@ def measure(group: str, part: int) -> table.Outcome:
     with tempfile.TemporaryDirectory() as scratch:
         facts = machine_facts(Path(scratch))
         taken = f"{datetime.now(UTC):%Y-%m-%d} with {facts['cpu']}, {facts['python']}"
+        if group == "quota":
+            return table.Outcome(taken, full_quota.measure(Path(scratch), part))
         if group not in GROUPS:
             return table.Outcome(taken, leadership.measure(part))
         with serving(Path(scratch) / "member") as server:

@@ -88,7 +88,7 @@ async def _serve(url: str, pid: int) -> None:
         root_client(url) as writer,
         root_client(url) as renewer,
         # On a busy machine, a short TTL would expire because of other programs.
-        writer.locks.lock("bystander", ttl=TTL_MS / 1000) as lock,
+        writer.locks.lock(f"bystander-{pid}", ttl=TTL_MS / 1000) as lock,
         asyncio.TaskGroup() as tasks,
     ):
         lease = (await renewer._link.call(LeaseGrant(TTL_MS))).lease

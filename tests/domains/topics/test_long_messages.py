@@ -8,11 +8,14 @@ import pytest
 
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import records, suspects
+from coordinator.wire import features
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import NoSpace, TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessagesTaken, MessageTake
 from coordinator_sdk.protocol.quotas import QuotaPut
 from coordinator_sdk.protocol.topics import Retention, TopicCreate
 from tests.domains.topics.billing import GROUP, NS, Billing, places
+from tests.domains.topics.quotas.shop import Shop
 
 
 def with_suspects(count: int, tries: int) -> Billing:
@@ -107,9 +110,10 @@ def test_an_idle_pattern_does_not_fetch_the_backlog_of_another() -> None:
     assert (billing.drain(pattern="a"), billing.group.waiting) == ([], 0)
 
 
-def queue_with_a_slow_task(limit: str) -> Billing:
+def queue_with_a_slow_task(limit: str, format: int) -> Billing:
     """Return a work queue with room for about ten messages, of which session 2 has the first."""
-    billing = Billing()
+    billing = Shop()
+    billing.format = format
     retention = Retention(0, 10 * (limit == "messages"), 10_500 * (limit == "bytes"))
     billing.apply(TopicCreate(NS, GROUP, retention))
     billing.set(GROUP, hold=True)
@@ -133,12 +137,14 @@ def fill(billing: Billing, *, acknowledges: bool) -> int:
     return 50
 
 
+FORMATS = pytest.mark.parametrize("format", [features.SHARED_QUOTAS - 1, FORMAT])
 LIMITS = pytest.mark.parametrize("limit", ["messages", "bytes", "namespace", "cluster"])
 
 
 @LIMITS
-def test_only_unsettled_messages_fill_a_work_queue(limit: str) -> None:
-    billing = queue_with_a_slow_task(limit)
+@FORMATS
+def test_only_unsettled_messages_fill_a_work_queue(limit: str, format: int) -> None:
+    billing = queue_with_a_slow_task(limit, format)
     assert fill(billing, acknowledges=True) == 50
     assert len(billing.scan(*model.messages(NS, GROUP))) >= 7, "no more are removed than needed"
     accepted = fill(billing, acknowledges=False)
@@ -150,16 +156,18 @@ def test_only_unsettled_messages_fill_a_work_queue(limit: str) -> None:
 
 
 @LIMITS
-def test_a_work_queue_removes_nothing_that_another_group_holds(limit: str) -> None:
-    billing = queue_with_a_slow_task(limit)
+@FORMATS
+def test_a_work_queue_removes_nothing_that_another_group_holds(limit: str, format: int) -> None:
+    billing = queue_with_a_slow_task(limit, format)
     billing.apply(ConsumerGroupSet(NS, "audit", GROUP, hold=True))
     accepted = fill(billing, acknowledges=True)
     assert len(billing.apply(MessageTake(NS, "audit", 3, 100)).deliveries) == accepted + 1 < 14
 
 
+@FORMATS
 @pytest.mark.parametrize("limit", ["namespace", "cluster"])
-def test_acknowledged_messages_leave_the_quota_to_other_writes(limit: str) -> None:
-    billing = queue_with_a_slow_task(limit)
+def test_acknowledged_messages_leave_the_quota_to_other_writes(limit: str, format: int) -> None:
+    billing = queue_with_a_slow_task(limit, format)
     billing.apply(ConsumerGroupSet(NS, "other", "other", hold=True))
     fill(billing, acknowledges=True)
     for _ in range(3):

@@ -82,7 +82,7 @@ def check_consumers(record: Record) -> list[str]:
             if message not in touched or places[message]
         ]
     for ack in record.answered:
-        if type(ack.body) is MessageComplete:
+        if type(ack.body) is MessageComplete and ack.body.puts:
             message = _message_of(ack.body.puts[0].key)
             if message not in settled:
                 found.append(f"{message}: somebody was told that it is acknowledged")

@@ -59,10 +59,8 @@ def test_publishing_stops_at_the_quota_and_other_writes_go_on():
 @pytest.mark.medium
 @pytest.mark.parametrize("quota", [QUOTA, QUOTA // 2], ids=["reached", "lowered"])
 def test_the_room_is_bounded_and_leaves_the_reserve_to_consumers(quota):
-    cluster = Cluster()
+    cluster = filled_by_messages()
     cluster.do(ConsumerGroupSet(NS, "g", "events"))
-    while cluster.size < QUOTA:
-        cluster.do(TopicPublish(NS, "events", PAYLOAD))
     cluster.set_quota(quota)
     size = cluster.size
     put_until_refused(cluster)

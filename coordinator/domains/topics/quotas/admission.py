@@ -66,7 +66,8 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
             txn.note(Activity(scope))
             levels = records.read_levels(txn, scope) or [0] * len(gauges)
             for gauge, level in zip(gauges, levels, strict=True):
-                if gauge.used + added[gauge.unit] > max(level, records.default_level(gauge)):
+                # A level lies halfway to the limit, so this admits one large message that fits.
+                if gauge.used + added[gauge.unit] // 2 > max(level, records.default_level(gauge)):
                     unsurveyed.append((scope, gauge))
     if not is_tight:
         return
@@ -108,7 +109,7 @@ def acknowledging(acknowledge: DomainCommand) -> DomainCommand:
             for mark in _marks(txn, publish):
                 group, _, scope = groups.parse_mark(mark.key)
                 txn.note(Forwarding(namespace, command.name, group))
-                if mark.value == records.CLOSED:
+                if mark.value == records.CLOSED and group != command.name:
                     raise _refusal(txn, scope, group)
         return result
 

@@ -2592,6 +2592,8 @@ export interface TopicInfo {
   rule: string;
   max_idle_ms: number;
   last_message_ms: number;
+  first_message_ms: number;
+  removed_by_quota: number;
 }
 
 export interface TopicLast {
