@@ -117,5 +117,5 @@ async def has_format(client):
 
 async def is_accepted(client):
     with suppress(NoSpace):
-        return await client.topics.publish("readings.new", b"")
+        return await client.topics.publish("readings.0", b"")
     return None

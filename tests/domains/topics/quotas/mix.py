@@ -161,12 +161,13 @@ class Checker:
         return found
 
     def _history(self, published: set[str]) -> int:
-        """Return the size of the handled messages, and of the topics that have a new one."""
+        """Return the size of the ``published`` topics, or else of all deletable messages."""
         error = 0 if self._in_objects else _ESTIMATE_ERROR
+        if published:
+            return sum(size + error for topic in published for size in self._sizes[topic].values())
         return sum(
             size + error
             for topic, sizes in self._sizes.items()
-            for sequence, size in sizes.items()
-            if topic != "archive"
-            and (topic in published or (topic, sequence) not in self._unhandled)
+            for sequence, size in list(sizes.items())[:-1]
+            if topic != "archive" and (topic, sequence) not in self._unhandled
         )
