@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from .. import signals as _signals
 from .._base.arguments import check_seconds
 from .._base.waiting import join_in_slices
-from .._base.work import check_handler, check_workers
+from .._base.work import check_handler, check_workers, require_run
 from .._workers import sigterm
 from .._workers.slot import CallerMark
 from ..protocol.signals import TopicSignal
@@ -98,6 +98,7 @@ class Questions(SyncStream[Question]):
         try:
             with question:
                 answer = function(question)
+                require_run(answer)
                 if not question.answered:
                     question.reply(b"" if answer is None else answer)
         except Exception as error:
