@@ -84,6 +84,11 @@ def test_a_group_filters_by_header_and_holds_retention(server: CoordinatorProces
     shown = ctl.ok("consumer", "show", "audit")
     assert "only messages with region=eu" in shown
     assert "retention keeps its unhandled messages" in shown
+    assert "has a filter" in ctl.run(*run[:4], "--", "true").stderr
+    assert ctl.ok("consumer", "set", "audit", "--no-filter").startswith("headers is {} and was")
+    ctl.ok("topic", "publish", "audited", "unhandled")
+    assert "unhandled messages" in ctl.run("consumer", "set", "audit", "other").stderr
+    ctl.ok("consumer", "set", "audit", "other", "--discard")
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "hold is False and was True\n"
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "consumer group audit is unchanged\n"
     ctl.ok("consumer", "rm", "audit")

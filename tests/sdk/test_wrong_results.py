@@ -189,7 +189,7 @@ def test_a_handler_that_cannot_receive_a_message_is_refused() -> None:
     vars(injecting)["__signature__"] = inspect.signature(lambda message, database: None)
     handler = Client().topics.handler
     for function in (adapted, injecting):
-        handler("orders", group="a")(function)
+        handler("orders", group=function.__name__)(function)
     with pytest.raises(InvalidRequest):
         handler("orders", group="a")(tick)
     with pytest.raises(InvalidRequest):

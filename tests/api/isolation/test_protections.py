@@ -192,7 +192,9 @@ async def test_totals_of_a_group_count_only_readable_messages(member: Running) -
     await allow(member, "heir", DomainPermission("topic:*", "totals", "shop.*"))
     session = await session_of(member, ROOT)
     for topic in ("pay.card", "shop.order"):
-        await ask(member, ROOT, ConsumerGroupSet(*group, topic, ack_within_ms=LONG_MS))
+        await ask(
+            member, ROOT, ConsumerGroupSet(*group, topic, ack_within_ms=LONG_MS, discard=True)
+        )
         for _ in range(4):
             await ask(member, ROOT, TopicPublish("totals", topic, b"x"))
         token = (await ask(member, ROOT, MessageTake(*group, session, 3, begin=3))).token
@@ -217,7 +219,7 @@ async def test_hidden_messages_are_not_deleted_with_their_group(
     await allow(member, "operator", DomainPermission("topic:*", "deleting", "shop.*"))
     await allow(member, "creator", DomainPermission("topic:subscribe", "deleting", "shop.*"))
     await ask(member, "creator", ConsumerGroupSet(*group, "shop.>", ack_within_ms=LONG_MS))
-    await ask(member, ROOT, ConsumerGroupSet(*group, hidden))
+    await ask(member, ROOT, ConsumerGroupSet(*group, hidden, discard=True))
     await ask(member, ROOT, TopicPublish("deleting", hidden, b"card"))
     session = await session_of(member, ROOT)
     token = (await ask(member, ROOT, MessageTake(*group, session, 1, begin=1))).token
@@ -227,7 +229,7 @@ async def test_hidden_messages_are_not_deleted_with_their_group(
         await ask(member, ROOT, MessageSettle(*group, session, token, back=back, at_once=[0]))
     if state == "replayed":
         await ask(member, ROOT, DeadLetterReplay(*group))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     rewind, remove = ConsumerGroupRewind(*group, "latest"), ConsumerGroupRemove(*group)
     for user, request in (("operator", rewind), ("operator", remove), ("creator", remove)):
         with pytest.raises(
@@ -302,7 +304,7 @@ async def test_hidden_messages_do_not_stop_a_holding_group(member: Running) -> N
     late = await take(member, group, "pay.card", 1)
     await reject(member, group, "pay.card", open_group.DEAD_MAX + 1)
     assert (await ask(member, ROOT, ConsumerGroupGet(*group))).is_stopped
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     await ask(member, ROOT, late)
     await reject(member, group, "shop.order", 3)
     info = await ask(member, "successor", ConsumerGroupGet(*group))
@@ -370,7 +372,7 @@ async def test_a_permission_spelled_like_a_pattern_deletes_nothing(member: Runni
     await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", ack_within_ms=LONG_MS))
     await ask(member, ROOT, TopicPublish("spelled", "pay.card", b"card"))
     await ask(member, ROOT, MessageTake(*group, await session_of(member, ROOT), 1))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     for request in (ConsumerGroupRewind(*group, "latest"), ConsumerGroupRemove(*group)):
         with pytest.raises(PermissionDenied, match="former patterns"):
             await ask(member, "speller", request)
@@ -424,7 +426,7 @@ async def test_a_partly_readable_past_group_names_what_is_missing(member: Runnin
     await allow(member, "partial", DomainPermission("topic:subscribe", "past", "shop.*"))
     await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", joins=True))
     both = await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", joins=True))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     with pytest.raises(PermissionDenied) as refused:
         await ask(member, "partial", ConsumerGroupGet(*group, both.revision))
     assert str(refused.value).endswith("needs topic:subscribe on all topics of the group")
@@ -442,7 +444,7 @@ async def test_a_team_reads_the_history_of_its_group_in_a_shared_namespace(membe
 
     await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>"))
     assert await revisions() == []
-    moved = await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    moved = await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     assert await revisions() == [moved.revision]
     await ask(member, ROOT, ConsumerGroupRemove(*group))
     created = await ask(member, "historian", ConsumerGroupSet(*group, "shop.old"))
@@ -462,7 +464,7 @@ async def test_messages_of_a_former_pattern_are_authorized_by_their_topic(member
     back = [GivenBack(0, is_dead=True), GivenBack(1)]
     await ask(member, ROOT, MessageSettle(*group, session, token, back=back, at_once=[1]))
     before = member.node.revision
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     await ask(member, ROOT, TopicPublish("moved", "shop.order", b"order"))
 
     async def shown(user: str) -> list[Any]:
@@ -491,7 +493,7 @@ async def test_a_follower_learns_no_topics_of_a_new_pattern(member: Running, cau
     """Its stream ends when the group has moved on to topics that it may not read."""
     group = "followed", cause.replace(" ", "-")
     await allow(member, "follower", DomainPermission("topic:subscribe", "followed", "shop.*"))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", discard=True))
     person = Person(member, "follower")
     stream = await person.open(ConsumerGroupFollow(*group))
     topic = f"pay.{group[1]}"

@@ -768,7 +768,7 @@ def test_an_abandoned_pattern_blocks_nothing_and_loses_nothing(
 ) -> None:
     """Its messages give up their ordering values, and are delivered in order if it returns."""
     billing.set("orders.>", joins=True, ordered_by="customer", hold=checks < ABSENCES_MAX)
-    billing.set("refunds.>", joins=True)
+    billing.set("refunds.>", joins=True, hold=checks < ABSENCES_MAX)
     orders = [billing.publish(customer="a") for _ in range(2)]
     refund = billing.publish("refunds.a", customer="a")
     billing.take(2, pattern="orders.>")
@@ -816,7 +816,7 @@ def test_setting_the_pattern_replaces_all_others(billing: Billing) -> None:
     billing.publish("t0.a")
     with pytest.raises(TopicFull):
         billing.publish("t0.a")
-    billing.set("orders.>")
+    billing.set("orders.>", discard=True)
     billing.publish("t0.a")
     assert (records.patterns_of(billing.group), billing.drain()) == (["orders.>"], [])
     assert "ready" not in billing.kinds()

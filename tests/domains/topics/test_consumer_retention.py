@@ -152,7 +152,7 @@ def test_removing_or_changing_a_group_releases_its_hold(machine, way: str) -> No
     elif way == "hold":
         make(machine, hold=False)
     else:
-        machine.apply(ConsumerGroupSet(NS, GROUP, "others", hold=True))
+        machine.apply(ConsumerGroupSet(NS, GROUP, "others", hold=True, discard=True))
     publish(machine, 2)
     assert kept(machine) == [3, 4, 5]
 

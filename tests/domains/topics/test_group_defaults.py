@@ -296,7 +296,7 @@ def test_a_pattern_without_consumers_keeps_its_messages(shop: Shop) -> None:
     with pytest.raises(Exhausted):
         shop.set("one.more", joins=True)
     assert shop.fill(1) == 0
-    shop.set("refunds")
+    shop.set("refunds", discard=True)
     assert shop.fill(1) == 1
 
 
@@ -308,7 +308,7 @@ def test_joining_does_not_replace_the_filter(shop: Shop, first: dict[str, str]) 
     shop.set(headers=first, joins=True)
     with pytest.raises(Conflict):
         shop.set(headers={"region": "us"}, joins=True)
-    shop.set(joins=True)
+    shop.set(headers=first, joins=True)
     assert shop.group.headers == first
     shop.set(headers={"region": "us"})
     shop.set(headers={"region": "us"}, joins=True)

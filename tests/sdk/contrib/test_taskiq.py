@@ -418,3 +418,29 @@ async def test_infinity_and_nan_survive_in_results_and_progress() -> None:
         assert (await backend.get_result("model")).return_value == {"best": math.inf}
     finally:
         await backend.shutdown()
+
+
+@pytest.mark.medium
+async def test_a_task_whose_body_has_not_run_is_not_acknowledged() -> None:
+    """Taskiq takes the generator for the task's result."""
+    async with started("unrun") as broker, Client() as client:
+
+        @broker.task
+        async def stream() -> AsyncIterator[None]:
+            yield
+
+        async def has_returned() -> bool:
+            return (await client.consumers.get("unrun")).waiting == 1
+
+        await stream.kiq()
+        await poll(has_returned)
+
+
+@pytest.mark.medium
+async def test_a_sender_leaves_the_backlog_of_another_pattern_in_its_group() -> None:
+    async with started("mixed", works=False) as broker, Client() as client:
+        await client.consumers.set("mixed", "mixed-orders")
+        await client.topics.publish("mixed-orders", "bread")
+        await broker.register_task(lambda: None, task_name="nothing").kiq()
+        group = await client.consumers.get("mixed")
+        assert (group.patterns, group.hold) == (["mixed-orders", "mixed"], True)

@@ -14,7 +14,8 @@ the consumer dies. `open_batch` handles acknowledgement timeouts, and `open_grou
 redelivery and dead letters. `suspects` separates the messages that may have crashed a consumer.
 
 **Retention and patterns.** `holding` keeps a topic from deleting what a group has yet to handle.
-`group_patterns` lets the consumers of one group use different patterns.
+`group_patterns` lets the consumers of one group use different patterns, and `reliance` refuses the
+changes by which one would harm another.
 
 `progress`, `connected`, `totals` and `findings` only report. `before_6` and `before_7` keep the
 behavior of older cluster formats.
