@@ -247,7 +247,7 @@ class Compacted(Gone, code="compacted"):
 
 
 class TopicTruncated(Gone, code="topic_truncated"):
-    """The retention policy removed messages before the subscription received them."""
+    """The retention policy removed messages before a subscription or a read received them."""
 
 
 class Exhausted(NotApplied, code="exhausted", http=429):

@@ -9,7 +9,7 @@ from coordinator.cli import output, tables
 from coordinator.cli.domains import listing, messages, publishing, signals
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import integer, pairs, seconds, size_bytes
-from coordinator_sdk.errors import NotFound
+from coordinator_sdk.errors import NotFound, TopicTruncated
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,6 +57,7 @@ def add(command_set: CommandSet) -> None:
     )
     add_flag("--after-revision", type=integer, help="start after this revision instead")
     add_flag("--count", type=integer, default=0, help="exit after this many messages")
+    add_flag("--skip-gaps", action="store_true", help="continue if unread messages were removed")
     add_flag("--payload-only", action="store_true", help="print only payloads")
     add_flag("--name", default="", help="subscription name to show to operators")
     messages.add_header_filter(parser)
@@ -156,22 +157,23 @@ async def subscribe(context: Context) -> None:
     async with context.client() as client:
         subscription = client.topics.subscribe(
             pattern,
-            on_gap="continue",
+            on_gap="continue" if flags.skip_gaps else "raise",
             name=flags.name,
             since=flags.since,
             headers=pairs(flags.header),
             **start,
         )
-        async with subscription:
-            gaps = 0
-            async for message in subscription:
-                if len(subscription.gaps) > gaps:
-                    gaps = len(subscription.gaps)
-                    output.notify(gap_notice(subscription.gaps[-1]))
-                _print(context, message)
-                left -= 1
-                if left == 0:
-                    return
+        try:
+            async with subscription:
+                async for message in subscription:
+                    while subscription.gaps:
+                        output.notify(gap_notice(subscription.gaps.popleft()))
+                    _print(context, message)
+                    left -= 1
+                    if left == 0:
+                        return
+        except TopicTruncated as error:
+            raise CommandError(f"{error.message}; pass --skip-gaps to continue") from error
 
 
 def gap_notice(gap: TopicGap) -> str:

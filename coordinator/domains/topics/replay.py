@@ -411,6 +411,8 @@ class Replay:
             missed = revision_before > 0
             return sequence - 1, TopicGap(topic, sequence, self._after) if missed else None
         if self._start == TIME:
+            if selection.has_lost_since(records, self._namespace, topic, record, self._after):
+                return sequence - 1, TopicGap(topic, sequence, 0)
             is_wanted = selection.is_since(self._after)
             begin = selection.first_where(records, self._namespace, topic, sequence, is_wanted)
             return begin - 1, None

@@ -68,6 +68,14 @@ def is_since(since_ms: int) -> Callable[[KeyValue], bool]:
     return lambda stored: model.decode_head(stored.value).timestamp_ms >= since_ms
 
 
+def has_lost_since(
+    records: Records, namespace: str, topic: str, record: model.TopicRecord, since_ms: int
+) -> bool:
+    """Return whether a message that was published at or after a time has been removed."""
+    removal = model.latest_removal(records, namespace, topic, record)
+    return removal is not None and removal.published_ms >= since_ms
+
+
 def last_up_to(records: Records, namespace: str, topic: str, first: int, revision: int) -> int:
     """Find the sequence of the last message at or before a revision; 0 if there is none."""
     last = model.last_message(records, namespace, topic, first)

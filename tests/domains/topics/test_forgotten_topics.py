@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains.topics import model, traces
+from coordinator.domains.topics import api, model, traces
 from coordinator.domains.topics.replay import READ_AHEAD
 from coordinator.wire import features
 from coordinator_sdk.protocol.topics import (
@@ -15,6 +15,7 @@ from coordinator_sdk.protocol.topics import (
     TopicDelete,
     TopicGap,
     TopicMessages,
+    TopicRead,
 )
 from tests.domains.topics.bench import NS, Bench
 from tests.domains.topics.forgetting import churn, forget
@@ -202,6 +203,8 @@ def test_a_forgotten_message_is_a_gap_only_for_those_who_wanted_it(
         ({"start": "last"}, False),
         ({"start": "latest"}, False),
         ({"start": "earliest"}, False),
+        ({"start": "time", "position": bench.machine.clock_ms}, not is_summarized),
+        ({"start": "time", "position": bench.machine.clock_ms + 1}, False),
         ({"start": "earliest", "ready_revision": last}, True),
         ({"start": "earliest", "ready_revision": last, "seen_revision": before}, True),
         ({"start": "earliest", "ready_revision": before, "seen_revision": last}, False),
@@ -316,3 +319,13 @@ def test_progress_is_sent_once_after_a_forgotten_topic() -> None:
     batches = [item for item in bench.items(subscription) if isinstance(item, TopicMessages)]
     assert [len(batch.messages) for batch in batches] == [1, 1, 0]
     assert not subscription.replay._forgotten_gaps.is_progress_due
+
+
+def test_a_read_reports_a_gap_only_in_an_earlier_topic_of_the_same_name() -> None:
+    bench = Bench()
+    bench.publish(TOPIC)
+    forget(bench, TOPIC)
+    for topic, gap in ((TOPIC, TopicGap(TOPIC, 2, 0)), ("other", None)):
+        bench.publish(topic)
+        result = api._read(bench.machine, TopicRead(NS, topic, first=1))
+        assert (result.first_sequence, result.gap) == (2, gap)

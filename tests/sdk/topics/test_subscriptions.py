@@ -105,7 +105,8 @@ async def test_a_reconnect_reports_what_an_unread_topic_lost(
             topics = other.topics
             topics.publish_many([("a", "x")] * 10)
             topics.create("b", max_messages=3)
-            for _ in range(5):
+            first = 1 if start == "since" else 3  # Earlier removals would be a gap for `since`.
+            for _ in range(first + 2):
                 topics.publish("b", "x")
             options: dict[str, Any] = (
                 {"since": timedelta(hours=1)} if start == "since" else {"start": start}
@@ -128,7 +129,8 @@ async def test_a_reconnect_reports_what_an_unread_topic_lost(
                     topics.publish("b", "removes nothing")
                 if removal == "none":
                     received = [await anext(messages) for _ in range(13)]
-                    assert [m.sequence for m in received if m.topic == "b"] == [3, 4, 5, 6]
+                    sequences = [m.sequence for m in received if m.topic == "b"]
+                    assert sequences == [*range(first, first + 4)]
                     return
                 with pytest.raises(TopicTruncated, match="'b'"):
                     await read_while(messages, "a")
