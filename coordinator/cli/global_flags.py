@@ -36,10 +36,11 @@ def context_of(parsed: argparse.Namespace) -> Context:
         problem = f"this command cannot print {write_out!r}; use {supported}"
         raise CommandError(f"--write-out: {problem}", UNSUPPORTED)
     addresses = settings.text("endpoints")
+    given = (addresses,) if addresses.strip(", ") or settings.flag("endpoints") is not None else ()
     try:
         tls = tls_of(settings)
         has_tls = tls is not None or not settings.switch("insecure_transport", True)
-        endpoints = [each.url for each in endpoints_of((addresses,), has_tls=has_tls)]
+        endpoints = [each.url for each in endpoints_of(given, has_tls=has_tls)]
         credential, prompt_user = credential_of(settings)
     except InvalidRequest as error:
         raise UsageError(str(error)) from None

@@ -1,4 +1,4 @@
-"""Refuse a flag that a command cannot apply, if that changes the target, time or encryption.
+"""Refuse a flag that is empty or cannot be applied, if that changes the target, time or encryption.
 
 Environment variables are not refused, because they are set for many commands at once.
 """
@@ -22,6 +22,8 @@ _CLUSTER_WIDE: Final = {
 """The commands and groups that one could expect ``--namespace`` to restrict, but it does not."""
 _ONLY_CURRENT: Final = {"consumer in-flight", "consumer dead", "topic planned"}
 _ASKING_MEMBERS: Final = {"doctor", "upgrade", "top", "snapshot last"}
+_SELECTING: Final = ("--discovery-srv", "--namespace", "--prefix", "--to", "--data-dir")
+"""The flags that would select something else if they were empty, where the SDK cannot tell."""
 
 
 def refuse(context: Context) -> None:
@@ -33,6 +35,11 @@ def refuse(context: Context) -> None:
         raise UsageError("at: this command can show only the current state")
     if context.revision and getattr(flags, "rev", 0):
         raise UsageError("at and --rev cannot be combined")
+    for name in _SELECTING:
+        # A global flag before the command is not among `given_flags`, but it has no default.
+        is_given = name in flags.given_flags or name in ("--discovery-srv", "--namespace")
+        if is_given and getattr(flags, name[2:].replace("-", "_"), None) == "":
+            raise UsageError(f"{name}: must not be empty; omit it if that is meant")
     for names, reason in _inapplicable(context):
         for name in names.split():
             value = getattr(flags, name[2:].replace("-", "_"), None)

@@ -6,7 +6,14 @@ import secrets
 import time
 from typing import TYPE_CHECKING
 
-from ._base.arguments import Duration, check_seconds, key_range, to_str_list
+from ._base.arguments import (
+    Duration,
+    changed_range,
+    check_seconds,
+    key_range,
+    to_selection,
+    to_str_list,
+)
 from ._parts.part import ClientPart
 from .errors import Conflict, InvalidRequest, NotApplied
 from .protocol.auth import (
@@ -255,7 +262,7 @@ class Auth(ClientPart):
             role: The role.
             access: ``read``, ``write`` or ``readwrite``.
             key: One key, or the first of a range.
-            prefix: Instead of ``key``: all keys with this prefix; empty for all keys.
+            prefix: Instead of ``key``: all keys with this prefix, which must not be empty.
             range_end: The exclusive end of the range; ``b"\0"`` for no end.
 
         Raises:
@@ -266,7 +273,7 @@ class Auth(ClientPart):
             raise InvalidRequest(
                 f"access: expected {', '.join(ACCESS)}; got {access!r}", field="access"
             )
-        permission = KeyPermission(ACCESS[access], *key_range(key, prefix, range_end))
+        permission = KeyPermission(ACCESS[access], *changed_range(key, prefix, range_end))
         return await self._change(RoleGrant(role, permission))
 
     async def disallow_keys(
@@ -360,7 +367,7 @@ class Auth(ClientPart):
     # ------------------------------------------------------------- API keys
 
     async def create_key(
-        self, user: str, *, role: str = "", ttl: Duration | None = None, label: str = ""
+        self, user: str, *, role: str | None = None, ttl: Duration | None = None, label: str = ""
     ) -> ApiKeyCreateResult:
         """Create an API key for a user.
 
@@ -377,6 +384,7 @@ class Auth(ClientPart):
             NotFound: There is no such user, or the user does not have that role.
             InvalidRequest: The TTL or the label is invalid.
         """
+        role = to_selection(role, "role")
         ttl = None if ttl is None else check_seconds(ttl, "ttl")
         expires_ms = 0
         if ttl is not None:  # use the cluster's clock, as the local one may be wrong

@@ -17,7 +17,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
-from ._base.arguments import Bytes, Guarding, Identified, key_range, lease_id, to_bytes, to_guard
+from ._base.arguments import (
+    Bytes,
+    Guarding,
+    Identified,
+    changed_range,
+    key_range,
+    lease_id,
+    to_bytes,
+    to_guard,
+)
 from .protocol.kv import Compare, CompareResult, CompareTarget, Delete, Guard, Put, Range, Txn
 
 if TYPE_CHECKING:
@@ -145,7 +154,7 @@ def delete(
     guard: Guarding | Guard | None = None,
 ) -> Delete:
     """Delete a key or a range of keys; see `KV.delete`."""
-    start, end = key_range(key, prefix, range_end)
+    start, end = changed_range(key, prefix, range_end)
     return Delete(start, end, prev_kv, to_guard(guard))
 
 

@@ -44,6 +44,19 @@ ENUMS: dict[tuple[str, str], type[Any]] = {
 RESETTABLE = frozenset({"Retention"})
 """Structs in whose request bodies null stands for a field's default."""
 
+SELECTIONS = frozenset(
+    {
+        ("DeadLetterReplay", "ids"),
+        ("DeadLetterDrop", "ids"),
+        ("LockForceRelease", "ticket"),
+        ("LockHandOver", "to"),
+        ("ElectionHandOver", "to"),
+        ("ApiKeyCreate", "role"),
+        ("AlarmDisarm", "alarm"),
+    }
+)
+"""Fields that narrow a change. A struct has an omitted one as empty, so JSON must not."""
+
 _MAIN_BYTES = ("value", "payload")
 """Bytes fields whose encoding is in ``encoding``; the others use ``<field>_encoding``."""
 
@@ -74,6 +87,7 @@ class FieldPlan:
     from_json: Callable[[Any], Any] | None = None
     default: Callable[[], Any] | None = None
     """None if the field is required."""
+    is_selection: bool = False
 
 
 _PLANS: dict[type[Struct], _Plan] = {}
@@ -106,6 +120,7 @@ def is_part(info: inspect.Type) -> bool:
 
 def _field_plan(kind: type[Struct], part: inspect.Field) -> FieldPlan:
     plan = FieldPlan(part.name, part.type, default=_default_of(part))
+    plan.is_selection = (kind.__name__, part.name) in SELECTIONS
     if isinstance(part.type, inspect.BytesType) or (
         isinstance(part.type, inspect.ListType)
         and isinstance(part.type.item_type, inspect.BytesType)
@@ -304,6 +319,8 @@ def _struct(plan: _Plan, body: Any, rest: dict[str, Any] | None = None) -> Any:
         value = getattr(body, part.name)
         if value is None and plan.kind.__name__ in RESETTABLE:
             continue
+        if part.is_selection and not value and part.name in body.model_fields_set:
+            raise invalid(part.name, "must not be empty; omit it if that is meant")
         if part.encoding:
             encoding = getattr(body, part.encoding)
             if isinstance(value, list):

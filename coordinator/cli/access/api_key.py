@@ -19,7 +19,7 @@ def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("api-key", "manage API keys for programs")
     new = group.command("create", create, "<user>", "create an API key, which is printed only once")
-    new.add_argument("--role", default="", metavar="ROLE", help="limit the key to this role")
+    new.add_argument("--role", metavar="ROLE", help="limit the key to this role")
     new.add_argument(
         "--ttl", type=seconds, metavar="720h", help="lifetime of the key; unlimited by default"
     )

@@ -44,13 +44,12 @@ def add(command_set: CommandSet) -> None:
     putting.add_argument(
         "--share",
         type=_share,
-        default=0,
         metavar="10",
         help="start a trial on this percentage of instances",
     )
     putting.add_argument(
         "--instances",
-        default="",
+        type=lambda names: [each for each in names.split(",") if each],
         metavar="NAMES",
         help="start a trial on these instances (comma-separated)",
     )
@@ -207,7 +206,7 @@ async def put(context: Context) -> None:
             name,
             document,
             share=flags.share,
-            instances=[each for each in flags.instances.split(",") if each],
+            instances=flags.instances,
             reason=flags.reason,
             if_revision=flags.if_revision,
         )

@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         (
             "--endpoints",
             "URLS",
-            "",
+            None,
             "comma-separated member URLs; COORDINATOR_ENDPOINTS by default",
         ),
         ("--listen", "ADDRESS:PORT", "127.0.0.1:8500", "a loopback address to serve on"),
@@ -88,7 +88,8 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
     node = arguments.node or socket.gethostname()
     namespace = namespace_of(os.environ) if arguments.namespace is None else arguments.namespace
     try:
-        endpoints = endpoints_of((arguments.endpoints,), has_tls=tls_of(os.environ) is not None)
+        given = () if arguments.endpoints is None else (arguments.endpoints,)
+        endpoints = endpoints_of(given, has_tls=tls_of(os.environ) is not None)
         urls = tuple(endpoint.url for endpoint in endpoints)
         check_name("--node", node)
         check_name("--datacenter", arguments.datacenter)

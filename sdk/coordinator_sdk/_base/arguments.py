@@ -72,6 +72,29 @@ def key_range(
     return to_bytes(key, "key"), end
 
 
+def changed_range(
+    key: Bytes | None, prefix: Bytes | None, range_end: Bytes | None
+) -> tuple[bytes, bytes]:
+    """Like `key_range`, for a call that deletes keys or grants access to them."""
+    if prefix is not None and not to_bytes(prefix, "prefix"):
+        raise InvalidRequest(
+            r"prefix: must not be empty; for all keys, pass key=b'\0' and range_end=b'\0'",
+            field="prefix",
+        )
+    return key_range(key, prefix, range_end)
+
+
+def to_selection(value: str | None, name: str) -> str:
+    """Convert an argument that narrows a change; the protocol writes an omitted one as empty.
+
+    Raises:
+        InvalidRequest: It was given, but is empty.
+    """
+    if value == "":
+        raise InvalidRequest(f"{name}: must not be empty; omit it if that is meant", field=name)
+    return "" if value is None else value
+
+
 def to_guard(guard: Guarding | Guard | None) -> Guard | None:
     """Convert something held, such as a lock, to the guard that is sent with a write.
 

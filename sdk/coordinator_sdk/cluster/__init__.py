@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from .._base.arguments import to_str_list
+from .._base.arguments import to_selection, to_str_list
 from .._connection.connection import now
 from .._parts.part import ClientPart
 from ..protocol.audit import (
@@ -340,12 +340,12 @@ class Cluster(ClientPart):
         """List the active alarms and the affected members."""
         return (await self._link.call(AlarmList())).alarms
 
-    async def disarm(self, member: int = 0, alarm: str = "") -> list[Alarm]:
+    async def disarm(self, member: int = 0, alarm: str | None = None) -> list[Alarm]:
         """Clear alarms. An alarm whose cause persists is raised again.
 
         Args:
             member: The member ID; 0 for all members.
-            alarm: ``NOSPACE`` or ``CORRUPT``; empty for both.
+            alarm: ``NOSPACE`` or ``CORRUPT``; by default both.
 
         Returns:
             The alarms that were cleared.
@@ -353,7 +353,8 @@ class Cluster(ClientPart):
         Raises:
             InvalidRequest: There is no such alarm.
         """
-        return (await self._link.call(AlarmDisarm(member, alarm))).alarms
+        request = AlarmDisarm(member, to_selection(alarm, "alarm"))
+        return (await self._link.call(request)).alarms
 
     async def hash_keys(self, revision: int = 0) -> HashKeysResult:
         """Hash everything that was live at a revision, on the connected member.

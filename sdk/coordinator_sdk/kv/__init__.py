@@ -11,6 +11,7 @@ from .._base.arguments import (
     Duration,
     Guarding,
     Identified,
+    changed_range,
     check_non_negative_int,
     key_range,
     lease_id,
@@ -242,7 +243,7 @@ class KV(ClientPart):
 
         Args:
             key: The first key, or the only one without ``range_end``.
-            prefix: Instead of ``key``: all keys with this prefix.
+            prefix: Instead of ``key``: all keys with this prefix, which must not be empty.
             range_end: The exclusive end of the range.
             prev_kv: Whether to return the deleted records.
             guard: See `put`.
@@ -254,7 +255,7 @@ class KV(ClientPart):
             GuardFailed: The guard's token is stale; nothing was deleted.
             OutcomeUnknown: No answer came; they may have been deleted.
         """
-        start, end = key_range(key, prefix, range_end)
+        start, end = changed_range(key, prefix, range_end)
         return await self._link.call(Delete(start, end, prev_kv, to_guard(guard)))
 
     async def txn(

@@ -106,6 +106,7 @@ export class KV {
   /** Delete a key, or all keys with a prefix. */
   async delete(key: string, options: DeleteOptions = {}): Promise<{ revision: number; deleted: number }> {
     checkOptions("kv.delete", options, { ...WRITE_OPTIONS, ifRevision: true, prefix: true });
+    if (options.prefix && key === "") throw invalid("key", "must not be empty, because that would delete all keys");
     const range = toRange(key, options.prefix);
     if (options.ifRevision === undefined) {
       const { revision, deleted } = await guarded(options.guard, (guard) =>

@@ -33,6 +33,7 @@ test("more writes than the window are applied in order, and listed across pages"
   assert.deepEqual(revisions, revisions.toSorted((a, b) => a - b));
   await kv.put(prefix.replace("é", "ê"), "outside");
   assert.deepEqual((await kv.list(prefix)).entries.map(({ key }) => key), keys);
+  await assert.rejects(kv.delete("", { prefix: true }), { code: "invalid_request" });
   assert.equal((await kv.delete(prefix, { prefix: true })).deleted, keys.length);
 });
 

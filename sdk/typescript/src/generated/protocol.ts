@@ -384,6 +384,7 @@ export interface ConsumerGroupSet {
   backoff_ms?: number | null;
   backoff_max_ms?: number | null;
   joins?: boolean;
+  discard?: boolean;
 }
 
 export interface ConsumerGroupSetResult {
@@ -2704,6 +2705,7 @@ export interface TopicReadResult {
   last_sequence: number;
   messages: TopicMessage[];
   next_sequence: number;
+  gap: Omit<TopicGap, "type"> | null;
 }
 
 export interface TopicReady {

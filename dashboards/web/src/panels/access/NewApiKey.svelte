@@ -28,7 +28,8 @@
 
   async function act(client: Confirmed): Promise<string> {
     const answer = await client.call("api_keys.create", {
-      ...{ user, role: role!, label: label.trim() },
+      ...{ user, label: label.trim() },
+      ...(role && { role }),
       expires_ms: days > 0 ? Date.now() + days * DAY_MS : 0,
     });
     secret = answer.secret.startsWith("ck_") ? answer.secret : `ck_${answer.key}_${answer.secret}`;
