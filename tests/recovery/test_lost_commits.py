@@ -276,7 +276,9 @@ async def last_message_of_coordctl(scene):
     ctl = Ctl(scene.url)
     scene.stack.callback(ctl.end)
     await scene.publish("kept")
-    running = ctl.start("topic", "subscribe", "orders.>", "--start=earliest", "--count=3")
+    running = ctl.start(
+        "topic", "subscribe", "orders.>", "--start=earliest", "--count=3", "--skip-gaps"
+    )
     await scene.stop_replication()
     await scene.publish("undone")
     await asyncio.to_thread(running.shows, "undone")

@@ -81,7 +81,7 @@ async def test_users_see_only_what_they_may_read(member: Monitored) -> None:
     await member.node.expire([session])
     for group, topic in (("mine", "theirs"), ("theirs", "mine"), ("narrowed", "theirs")):
         await member.call(ConsumerGroupSet(NS, group, topic))
-    await member.call(ConsumerGroupSet(NS, "narrowed", "mine"))
+    await member.call(ConsumerGroupSet(NS, "narrowed", "mine", discard=True))
     rights = {
         "service:read": (NS, "mine", [("service_vanished", "mine")]),
         "schedule:read": (NS, "mine", [("schedule_missed", "mine")]),

@@ -610,7 +610,7 @@ async def use_topics(topics: Topics, lock: Lock) -> None:
     planned: list[PlannedMessage] = await topics.planned(pattern="a")
     show(await topics.cancel("a", planned[0].id))
     show(await topics.read("a", first=1, limit=1, serializable=True, max_staleness=1.5))
-    show(await topics.read("a", since=timedelta(1), headers={"a": "b"}))
+    show(await topics.read("a", since=timedelta(1), headers={"a": "b"}, on_gap="continue"))
     show(await topics.last("a", headers={"a": "b"}, serializable=True, max_staleness=1.5))
     show(topics.subscribe("a", start="last", headers={"a": "b"}))
     show(topics.subscribe("a", since=datetime.now(UTC), checkpoint=None))
@@ -706,7 +706,7 @@ async def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) ->
         "a", "a", ack_within=1.5, tries=1, start="latest", ordered_by="a", headers={"a": "b"}
     )
     show(changed.differences, await consumers.set("a", since=timedelta(1), hold=True))
-    show(await consumers.set("a", backoff=1.5, backoff_max=timedelta(1)))
+    show(await consumers.set("a", "a", backoff=1.5, backoff_max=timedelta(1), discard=True))
     show(await consumers.in_flight("a"), await consumers.oldest_waiting("a"))
     show(await consumers.rewind("a", start="latest"))
     show(await consumers.rewind("a", since=timedelta(1)), await consumers.remove("a"))

@@ -629,7 +629,7 @@ def use_topics(topics: Topics, lock: Lock) -> None:
     planned: list[PlannedMessage] = topics.planned(pattern="a")
     show(topics.cancel("a", planned[0].id))
     show(topics.read("a", first=1, limit=1, serializable=True, max_staleness=1.5))
-    show(topics.read("a", since=timedelta(1), headers={"a": "b"}))
+    show(topics.read("a", since=timedelta(1), headers={"a": "b"}, on_gap="continue"))
     show(topics.last("a", headers={"a": "b"}, serializable=True, max_staleness=1.5))
     show(topics.subscribe("a", start="last", headers={"a": "b"}))
     show(topics.subscribe("a", since=datetime.now(UTC), checkpoint=None))
@@ -725,7 +725,7 @@ def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) -> None:
         "a", "a", ack_within=1.5, tries=1, start="latest", ordered_by="a", headers={"a": "b"}
     )
     show(changed.differences, consumers.set("a", since=timedelta(1), hold=True))
-    show(consumers.set("a", backoff=1.5, backoff_max=timedelta(1)))
+    show(consumers.set("a", "a", backoff=1.5, backoff_max=timedelta(1), discard=True))
     show(consumers.in_flight("a"), consumers.oldest_waiting("a"))
     show(consumers.rewind("a", start="latest"))
     show(consumers.rewind("a", since=timedelta(1)), consumers.remove("a"))
