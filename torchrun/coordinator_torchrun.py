@@ -123,7 +123,8 @@ class CoordinatorStore(Store):
 def make_handler(params: RendezvousParameters) -> RendezvousHandler:
     """Create the rendezvous handler of an agent."""
     try:
-        client = Client(params.endpoint).connect()
+        endpoints = [params.endpoint] if params.endpoint else []  # Empty if the flag is omitted.
+        client = Client(*endpoints).connect()
         lease = client.leases.grant(KEY_TTL_SECONDS)
     except CoordinatorError as error:
         raise RendezvousConnectionError(str(error)) from error
