@@ -171,15 +171,20 @@ def _would_hold(txn: DomainTxn, command: TopicPublish, name: str) -> bool:
 def _make_room(
     txn: DomainTxn, command: TopicPublish, record: model.TopicRecord, gauge: Gauge, size: int
 ) -> bool:
-    """Delete old messages of a topic that alone exceeds the floor; return whether any has gone."""
+    """Delete old messages of the topic, unless it is small; return whether any has gone.
+
+    A topic is not small if it alone exceeds the floor, or if the leader is already cutting it.
+    """
     namespace, topic = command.namespace, command.topic
     info = model.topic_view(txn, namespace, topic, record)
     stored = model.stored_bytes(info.bytes, info.messages, topic)
     used = {"bytes": stored, "objects": info.messages, "overhead_bytes": 0}[gauge.unit]
     floor = gauge.limit // records.FLOOR_SHARE
-    if used <= floor:
+    spare, oldest = stored * (used - floor) // used if used > floor else 0, []
+    if used and record.removed_by_quota and record.first_sequence > record.aged + 1:
+        spare = max(spare, size + OVERHEAD_BYTES)  # The message takes the place of an equal one.
+    if not spare:
         return False
-    spare, oldest = stored * (used - floor) // used, []
     messages = model.messages(namespace, topic, record.first_sequence)
     for message in txn.scan(*messages, limit=EXAMINED_MIN + size // OVERHEAD_BYTES):
         if (spare := spare - model.stored_size(message)) < 0:

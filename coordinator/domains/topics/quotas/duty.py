@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 STEPS_PER_SLICE: Final = 200
+URGENT_STEPS_PER_SLICE: Final = 1500
+"""The same while publishers are using up the room, so that the survey gets as much time as they."""
 SLICE_PAUSE_SECONDS: Final = 0.001
 IN_FLIGHT_MAX: Final = 4
 """Most commands in flight for one scope, so that other writes are not held up."""
@@ -42,12 +44,14 @@ class _Watch:
 
     Attributes:
         steps: The running survey.
+        began_at: The usage at its start.
         gauges: The usage at the end of the last survey; None if that is outdated.
         triggers: For each gauge, the usage at which the next survey begins at once.
         next_ms: When the next survey begins otherwise, if anything has changed.
     """
 
     steps: Generator[Any, None, list[int]] | None = None
+    began_at: list[Gauge] = field(default_factory=list)
     steps_done: int = 0
     in_flight: int = 0
     proposed_ms: int = 0
@@ -129,7 +133,7 @@ class QuotaDuty:
                 return
         on_fault = partial(node.containment.report, "Surveying a quota")
         steps = policy.run(view, node.machine, scope, self._forwardings, on_fault)
-        self._watches[scope] = _Watch(steps)
+        self._watches[scope] = _Watch(steps, gauges)
         self._running.append(scope)
 
     def _work(self) -> None:
@@ -155,7 +159,9 @@ class QuotaDuty:
         node, watch = self._node, self._watches[scope]
         if watch.in_flight and node.replica.now_ms > watch.proposed_ms + RETRY_MS:
             watch.in_flight = 0  # They were dropped on their way into the log.
-        for _ in range(STEPS_PER_SLICE):
+        changes = zip(watch.began_at, node.machine.gauges(scope), strict=False)
+        is_urgent = any(now.used - then.used > now.limit // 128 for then, now in changes)
+        for _ in range(URGENT_STEPS_PER_SLICE if is_urgent else STEPS_PER_SLICE):
             if watch.in_flight >= (1 if watch.steps is None else IN_FLIGHT_MAX):
                 return False
             if watch.steps is None:

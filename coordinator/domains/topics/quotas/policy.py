@@ -34,6 +34,7 @@ TOLERATED_QUOTA_SHARE: Final = 128
 """They may always take the quota divided by this."""
 LEVEL_SHARE: Final = 64
 """Surveyed levels are multiples of the quota divided by this, so that they seldom change."""
+NAMES_PER_STEP: Final = 10
 CHANGES_MAX: Final = 250
 """Most messages that one command deletes, and most marks that it changes."""
 
@@ -210,11 +211,12 @@ def _fair_sizes(sizes: dict[Topic, int], budget: int, small: int) -> Steps[dict[
     while families:
         topics, budget, depth = families.pop()
         members, totals = defaultdict[str, list[Topic]](list), defaultdict[str, int](int)
-        for topic in topics:
+        for number, topic in enumerate(topics):
             tokens = [topic[0], *topic[1].split("."), ""]
             members[tokens[depth]].append(topic)
             totals[tokens[depth]] += kept[topic]
-            yield
+            if not number % NAMES_PER_STEP:
+                yield
         level = _common_size(totals.values(), budget)
         for token, total in totals.items():
             if total > level and len(members[token]) == 1:

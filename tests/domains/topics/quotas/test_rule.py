@@ -185,6 +185,13 @@ def test_a_large_topic_makes_its_own_room_while_the_leader_is_late(limited):
     assert limited.info().removed_by_quota == 1000 - limited.kept()
 
 
+def test_small_topics_that_the_leader_has_cut_make_their_own_room_while_it_is_late(limited):
+    for _ in range(12):
+        limited.fill(40, "readings.{}")
+    limited.is_leader_prompt = False
+    assert [limited.fill(40, "readings.{}") for _ in range(10)] == [40] * 10
+
+
 def test_the_largest_topics_shrink_first(limited):
     for topic, count in (("a", 40), ("b", 200), ("c", 200)):
         limited.fill(count, topic)
