@@ -37,9 +37,9 @@ def unbounded_requirements() -> list[str]:
     return [str(requirement) for requirement in requirements]
 
 
-def _uv(*arguments: str | Path) -> None:
+def _uv(*arguments: str | Path, **variables: str) -> None:
     # tools/venv.sh gives the reasons for these variables.
-    environment = os.environ | {"HATCH_BUILD_NO_HOOKS": "true", "PURE_PYTHON": "1"}
+    environment = os.environ | {"HATCH_BUILD_NO_HOOKS": "true", "PURE_PYTHON": "1"} | variables
     command = [sys.executable, "-m", "uv", "--quiet", *arguments]
     subprocess.run(command, cwd=ROOT, env=environment, stdout=sys.stderr, check=True)
 
@@ -61,7 +61,9 @@ def create(version: str, *, newest_libraries: bool) -> Path:
     if newest_libraries:
         _uv(*install, "--upgrade", *unbounded_requirements())
     else:
-        _uv(*install, "--no-deps", "--require-hashes", "-r", "requirements-dev.lock")
+        # On 3.15, only btrees lacks a wheel, and it would spend a minute on optional C extensions.
+        no_compiler = {"CC": "false"} if version == "3.15" else {}
+        _uv(*install, "--no-deps", "--require-hashes", "-r", "requirements-dev.lock", **no_compiler)
     _uv(*install, "--no-deps", "--no-build-isolation", "-e", "sdk", "-e", ".")
     return python
 
