@@ -4,9 +4,8 @@ Its low 32 bits are the CRC-32C of the value. The others are 31 bits of the CRC-
 columns, from which a member builds its index of the history. A damaged value fails only the reads
 that need it, but a damaged index could falsify any read, so that part is verified at startup.
 
-The column has no schema revision, and is not part of a snapshot. So release 0.14, which ignores it,
-still opens the database after a rollback, and exchanges snapshots with this release. Its rows are
-always the newest ones, and get their checksums when this release next opens the database.
+The column has no schema revision, and is not part of a snapshot. Rows that a release before 0.15.0
+has written are always the newest ones, and get their checksums when the database is next opened.
 """
 
 from __future__ import annotations

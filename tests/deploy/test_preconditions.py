@@ -23,7 +23,7 @@ pytestmark = [
 ]
 
 HOSTS = ("a", "b")
-RELEASES = {"0.14.0": 9, "0.15.0": 10}
+RELEASES = {"0.15.0": 10, "0.16.0": 11}
 DATA = "var/lib/coordinator/data"
 STUBS = {
     "ssh": r"""cd "$SITE/${1#*@}"; export MACHINE=$PWD
@@ -46,8 +46,8 @@ class Machines:
         (folder / "bin").mkdir()
         for name, script in STUBS.items():
             write_program(folder / "bin" / name, script)
-        (folder / "before-upgrade.db").write_text('{"format": 9}')
-        (folder / "backup.db").write_text('{"format": 10}')
+        (folder / "before-upgrade.db").write_text('{"format": 10}')
+        (folder / "backup.db").write_text('{"format": 11}')
         for host in HOSTS:
             for version, format in RELEASES.items():
                 programs = folder / host / f"opt/coordinator-{version}-1/bin"
@@ -58,7 +58,7 @@ class Machines:
             (folder / host / "opt/coordinator").symlink_to(programs.parent)
             self.write(f"{host}/etc/coordinator/coordinator.toml")
             (folder / host / DATA).mkdir(parents=True)
-            self.set_format(host, 10)
+            self.set_format(host, 11)
 
     def set_format(self, host: str, format: int) -> None:
         """Give a machine a data directory that records a format as a member does."""
@@ -108,32 +108,32 @@ def recipe(page: str, name: str) -> str:
 
 def test_a_rollback_is_refused_if_any_member_could_not_start(machines: Machines) -> None:
     rollback = recipe("upgrade", "rollback")
-    machines.set_format("a", 9)
-    machines.check_refused(rollback, "b: the data has format 10")
+    machines.set_format("a", 10)
+    machines.check_refused(rollback, "b: the data has format 11")
     shutil.rmtree(machines.folder / "b" / DATA / "log")
     machines.write(f"b/{DATA}/state.db")
     machines.check_refused(rollback, "cannot be determined")
-    machines.set_format("b", 9)
-    machines.write("b/etc/coordinator/coordinator.toml", "unknown to 0.14.0")
-    machines.check_refused(rollback, "unknown to 0.14.0")
+    machines.set_format("b", 10)
+    machines.write("b/etc/coordinator/coordinator.toml", "unknown to 0.15.0")
+    machines.check_refused(rollback, "unknown to 0.15.0")
     machines.write("b/etc/coordinator/coordinator.toml")
-    machines.check_refused("deploy/systemd/rollback.sh 0.14.0 a unreachable b", "unreachable:")
-    assert machines.run("deploy/systemd/rollback.sh --keep-data 0.14.0 a b").returncode == 0
-    assert machines.selected() == ["0.14.0", "0.14.0"]
-    shutil.rmtree(machines.folder / "b/opt/coordinator-0.15.0-1")
-    machines.check_refused("deploy/systemd/rollback.sh 0.15.0 a b", "not among the installations")
+    machines.check_refused("deploy/systemd/rollback.sh 0.15.0 a unreachable b", "unreachable:")
+    assert machines.run("deploy/systemd/rollback.sh --keep-data 0.15.0 a b").returncode == 0
+    assert machines.selected() == ["0.15.0", "0.15.0"]
+    shutil.rmtree(machines.folder / "b/opt/coordinator-0.16.0-1")
+    machines.check_refused("deploy/systemd/rollback.sh 0.16.0 a b", "not among the installations")
 
 
 def test_a_downgrade_warns_and_restores_only_an_old_backup(machines: Machines) -> None:
-    done = machines.run("deploy/systemd/rollback.sh 0.14.0 a")
-    assert (done.returncode, machines.selected()) == (0, ["0.14.0", "0.15.0"])
-    assert "rollback.sh 0.15.0-1 a" in done.stderr
-    machines.check_refused(recipe("backups", "restore"), "has format 10")
+    done = machines.run("deploy/systemd/rollback.sh 0.15.0 a")
+    assert (done.returncode, machines.selected()) == (0, ["0.15.0", "0.16.0"])
+    assert "rollback.sh 0.16.0-1 a" in done.stderr
+    machines.check_refused(recipe("backups", "restore"), "has format 11")
     machines.check_refused("deploy/systemd/restore.sh before-upgrade.db", "another release")
     assert machines.run(recipe("upgrade", "downgrade")).returncode == 0
-    assert machines.selected() == ["0.14.0", "0.14.0"]
+    assert machines.selected() == ["0.15.0", "0.15.0"]
     for host in HOSTS:
-        assert "9" in (machines.folder / host / DATA / "state.db").read_text()
+        assert "10" in (machines.folder / host / DATA / "state.db").read_text()
         assert (machines.folder / host / f"{DATA}.~1~/log").exists()
 
 
@@ -142,7 +142,7 @@ def test_a_downgrade_warns_and_restores_only_an_old_backup(machines: Machines) -
     [
         (f"{DATA}/is-mount-point", "is a mount point"),
         ("has-fstab-entry", "is not mounted"),
-        ("etc/coordinator/coordinator.toml", "unknown to 0.15.0"),
+        ("etc/coordinator/coordinator.toml", "unknown to 0.16.0"),
         ("is-full", "b did not unpack"),
     ],
 )

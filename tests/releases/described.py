@@ -10,7 +10,6 @@ from tests.releases.answers import ask
 WORDS = {"description", "summary", "title", "tags", "example", "examples", "operationId"}
 """What is for people, in a description of routes."""
 PARAMETER = re.compile(r"{(\w+)}")
-TEXT_PATHS = ("/livez", "/readyz", "/metrics")
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? ", re.MULTILINE)
 LABEL = re.compile(r'(\w+)="')
 
@@ -28,23 +27,9 @@ def routes(url: str) -> dict[str, Any]:
         schema = str(part.get("$ref", "")).rpartition("/")[2]
         if schema:
             return schema if schema in within else plain(schemas[schema], (*within, schema))
-        return {key: plain(value, within) for key, value in _constraints(part).items()}
+        return {key: plain(value, within) for key, value in _without_words(part).items()}
 
-    paths = {path: plain(route) for path, route in description["paths"].items()}
-    for route in paths.values():
-        for operation in route.values():
-            _flatten_nullable(operation.get("requestBody"))
-    return paths
-
-
-def _flatten_nullable(part: Any) -> None:
-    """Also describe each nullable number as a plain one: a request field may begin to take null."""
-    if isinstance(part, dict):
-        choices = list(part.get("anyOf", {}).values())
-        if [choice.get("type") for choice in choices] == ["integer", "null"]:
-            part.update(choices[0])
-        for inner in part.values():
-            _flatten_nullable(inner)
+    return {path: plain(route) for path, route in description["paths"].items()}
 
 
 def demands(url: str) -> dict[str, set[str]]:
@@ -75,30 +60,21 @@ def _described(url: str) -> Any:
             for parameter in operation.get("parameters", ()):
                 if parameter["in"] == "path":
                     parameter["name"] = f"path {names.index(parameter['name'])}"
-            if path.startswith(TEXT_PATHS):  # 0.14.0 declared their text as JSON.
-                del operation["responses"]
     return description | {"paths": paths}
 
 
-def _constraints(part: Any) -> Any:
-    """Omit words, the two ways to say "64 bits", and the invalid default of 0.14.0's IDs."""
-    ignored = set(WORDS)
-    if part.get("type") == "integer":
-        bounds = [key for key in ("minimum", "maximum") if abs(part.get(key, 0)) >= 2**63 - 1]
-        ignored |= {"format", *bounds}
-    elif part.get("type") == "string" and part.get("default") == 0:
-        ignored.add("default")
+def _without_words(part: dict[str, Any]) -> dict[str, Any]:
     return {
-        key: _constraints(value) if key == "items" and isinstance(value, dict) else value
+        key: _without_words(value) if key == "items" and isinstance(value, dict) else value
         for key, value in part.items()
-        if key not in ignored
+        if key not in WORDS
     }
 
 
 def _name(part: Any) -> str:
     if not isinstance(part, dict):
         return str(part)
-    return str(part.get("name", _constraints(part)))
+    return str(part.get("name", _without_words(part)))
 
 
 def metrics(url: str) -> dict[str, Any]:

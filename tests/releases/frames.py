@@ -46,6 +46,8 @@ CONVERSATION: Final[tuple[tuple[int, list[Any]], ...]] = (
     (2, ["sessions.close", SESSION]),
 )
 """Requests, each with the number of items that come for it: its answer, and those of streams."""
+FEATURES = {"alone", "grants", "parts", "joint_progress", "resuming", "stall_detection"}
+"""The features of a member that clients may rely on."""
 
 
 def known_part(known: Any, answer: Any) -> Any:
@@ -67,8 +69,8 @@ def converse(url: str) -> list[list[Any]]:
             items: list[Any] = []
             while len(items) < count:
                 items += json.loads(socket.recv(timeout=20))[1]
-            if words[0] == "hello":  # The member may have got more features, in any place.
-                items[0][3][7] = dict.fromkeys(items[0][3][7], True)
+            if words[0] == "hello":
+                items[0][3][7] = dict.fromkeys(FEATURES.intersection(items[0][3][7]), True)
             if words[0] == "sessions.open":
                 session = items[0][3][0]
             transcript.append([words[0], *sorted(items, key=lambda item: int(item[0]))])

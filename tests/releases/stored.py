@@ -20,7 +20,8 @@ from tests.support.processes import START_SECONDS
 
 KEYS = "/v1/kv?prefix="
 MESSAGES = "/v1/topics/kept.a/messages"
-SAME = (KEYS, "/v1/kv?prefix=&revision=5", "/v1/topics", MESSAGES)
+HISTORY = "/v1/kv?prefix=&revision={}"
+SAME = (KEYS, HISTORY, "/v1/topics", MESSAGES)
 ALIKE = ("/v1/leases", "/v1/services", "/v1/locks", "/v1/cluster/members", "/v1/users")
 """These tell how much time is left, too."""
 SAME_SINCE_8 = ("/v1/retention-rules", "/v1/roles/visitors")
@@ -84,7 +85,8 @@ asyncio.run(main())
 def contents(url: str, release: Release) -> dict[str, Any]:
     """Everything that lasts, as a server shows it."""
     later = [path for format, paths in SINCE.items() if format <= release.format for path in paths]
-    found = {path: ask(url, "GET", path) for path in (*SAME, *ALIKE, *later)}
+    early = ask(url, "GET", "/v1/cluster/status")[1].get("origin", 0) + 5
+    found = {path: ask(url, "GET", path.format(early)) for path in (*SAME, *ALIKE, *later)}
     assert [path for path in (*SAME, *(found.keys() & SAME_SINCE_8)) if found[path][0] != 200] == []
     return found
 

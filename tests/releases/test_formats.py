@@ -7,8 +7,9 @@ import json
 import pytest
 
 from coordinator.domains import DOMAINS
+from coordinator.replica.effects import Proposal, envelope_of
 from coordinator.state.machine.machine import Machine
-from coordinator.wire.command import FormatRaise
+from coordinator.wire.command import FORMAT, FormatRaise
 from coordinator_sdk.protocol.requests import OVERLOOKED
 from tests.releases.released import FORMATS, release_of
 
@@ -22,6 +23,22 @@ from coordinator.state.machine.machine import Machine
 kinds = Machine(DOMAINS).applies
 print(json.dumps({str(kind.__struct_config__.tag): kind.__struct_fields__ for kind in kinds}))
 """
+DECODE = """
+import sys
+from coordinator.domains import DOMAINS
+from coordinator.state.machine.machine import Machine
+
+Machine(DOMAINS).codec.decode(bytes.fromhex(sys.argv[1]))
+"""
+
+
+@pytest.mark.medium
+def test_the_last_release_stops_at_a_raise_above_its_format() -> None:
+    """It would otherwise apply the following entries by its own rules."""
+    release = release_of(max(FORMATS))
+    entry = Machine(DOMAINS).codec.encode(envelope_of(Proposal(FormatRaise(FORMAT), None), 1))
+    done = release.run("-c", DECODE, entry.hex())
+    assert ("UnknownCommand" in done.stderr) == (release.format < FORMAT)
 
 
 @pytest.mark.medium

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from coordinator.wire.command import FORMAT, LOWEST, OLDEST
-from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
+from coordinator.wire.command import FORMAT, LOWEST
+from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess, free_port
 from tests.releases.answers import ask
 from tests.releases.engines import Engine, etcd, postgres
 from tests.releases.released import FORMATS, release_of, today
@@ -72,43 +73,35 @@ def test_the_first_upgraded_member_of_an_old_cluster_waits(format: int, tmp_path
         assert third.start(START_SECONDS).status(START_SECONDS)["format"] == FORMAT
 
 
-def test_the_last_release_keeps_leading_in_the_first_format(tmp_path: Path) -> None:
-    """Its cluster has that format as long as one initial member has never started."""
+def test_a_cluster_that_has_kept_the_lowest_format_is_upgraded(tmp_path: Path) -> None:
+    """A learner that never started has kept it there since before the last release.
+
+    Each upgraded member serves at once, except beside members of an earlier release than the last.
+    """
     cluster = ClusterProcess(tmp_path, options=VERBOSE)
-    new, old, _ = cluster.members
-    try:
-        for member in (new, old):
-            release_of(max(FORMATS)).take(member)
-            member.spawn()
-        for member in (new, old):
-            member.wait_until_ready(START_SECONDS)
-        id = new.status(START_SECONDS)["member"]
-        new.stop()
-        today(new)
-        new.spawn()
-        wait_for(new, old.name)
-        write(old, "before")
-        term = old.status(START_SECONDS)["term"]
-
-        def leads_again() -> bool:
-            status = old.status(START_SECONDS)
-            if status["term"] == term:
-                transfer = json.dumps({"targetID": str(int(id, 16))}).encode()
-                ask(old.url, "POST", "/v3/maintenance/transfer-leadership", transfer)
-            return bool(status["term"] > term and status["leader"] == status["member"])
-
-        block_until("the return of the leadership", leads_again)
-        write(old, "after")
-        assert old.status(START_SECONDS)["format"] == OLDEST
-        old.stop()
-        today(old)
-        old.start(START_SECONDS)
-        new.wait_until_ready(START_SECONDS)
-        assert new.status(START_SECONDS)["format"] == FORMAT
-        assert has(new, "before")
-        assert has(new, "after")
-    finally:
-        cluster.kill()
+    first, second, _ = cluster.members
+    for member in cluster.members:
+        release_of(LOWEST).take(member)
+    with cluster:
+        learner = {"peerURLs": [f"http://127.0.0.1:{free_port()}"], "isLearner": True}
+        add = partial(
+            ask, second.url, "POST", "/v3/cluster/member/add", json.dumps(learner).encode()
+        )
+        block_until("the learner", lambda: add()[0] == 200)
+        first.stop()
+        today(first)
+        first.spawn()
+        block_until("the refusal", lambda: "cannot run beside" in first.output() + second.output())
+        write(second, "before")
+        first.kill()
+        for take in (release_of(max(FORMATS)).take, today):
+            for member in cluster.members:
+                member.stop()
+                take(member)
+                member.start(START_SECONDS)
+                write(member, "after")
+                assert has(member, "before")
+                assert member.status(START_SECONDS)["format"] == LOWEST
 
 
 @pytest.mark.parametrize("format", [pytest.param(5, marks=VARIANT), LOWEST - 1])

@@ -259,17 +259,10 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
             f"no member of cluster {descriptions[0].cluster:016x} has the peer URLs "
             f"{','.join(own)}: add this member with coordctl member add"
         )
-    # In doubt, only a learner's id may be taken: a learner does not vote.
-    used = {
-        member.member
-        for member, _ in records
-        if member.has_started or (member.has_started is None and not member.is_learner)
-    }
+    used = {member.member for member, _ in records if member.has_started}
     unused = [(member, answer) for member, answer in records if member.member not in used]
     if not unused:
         name = f"member {records[0][0].member:016x}"
-        if not any(member.has_started for member, _ in records):
-            return f"{name} may have run at this address: upgrade the other members to find out"
         return (
             f"{name} has run at this address before, and its data is gone: {_REPLACE}; {_RECOVER}"
         )
@@ -286,7 +279,7 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
         if not member.is_learner and member.member not in (record.member, *have_data)
         if member.member in started or answers.keys().isdisjoint(member.peer_urls)
     ]
-    confirming = {each.member for member, each in unused if member.has_started is False}
+    confirming = {each.member for _, each in unused}
     is_confirmed = all(is_majority(confirming, each.voters) for each in descriptions)
     if silent and not record.is_learner and not is_confirmed:
         return (

@@ -12,8 +12,6 @@ from .tickets import ChangeResult, ListGrants, Named, ReadGrant
 
 COUNT_MAX = 1000
 """The most arrivals that a latch can wait for."""
-EXPIRING_LATCHES = "expiring-latches"
-"""The feature of a member that does not ignore ``expire_after_ms``."""
 
 
 def check_latch(count: int, parties: list[str]) -> None:

@@ -300,12 +300,6 @@ test("a stream of large messages pauses until they have been read", async (t) =>
   assert.deepEqual((await next("topics.subscribe")).params.after, { t: 16 });
 });
 
-test("a program without a type check cannot save undefined as its positions", async (t) => {
-  const { stream } = await subscribed(t, 256);
-  assert.throws(() => Reflect.get(stream, "positions"), CoordinatorError);
-  assert.ok(!Object.hasOwn({ ...stream }, "positions"));
-});
-
 test("a subscription lists no more topics than it has positions", async (t) => {
   const { cluster, next } = scripted(t);
   const opening = (await open(t, { endpoints: A })).topics.subscribe(">");

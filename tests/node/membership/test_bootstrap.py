@@ -225,7 +225,9 @@ async def test_joining_retries_until_a_peer_answers(tmp_path: Path):
         ConnectionRefusedError("nobody there"),
         b"\xc1 not a description",
         encode_description(PeerDescription(FORMAT, 5, 1, [])),
-        encode_description(PeerDescription(FORMAT, 5, 1, [DescribedMember(1, "a", [URLS["a"]])])),
+        encode_description(
+            PeerDescription(FORMAT, 5, 1, [DescribedMember(1, "a", [URLS["a"]], False, True)])
+        ),
     ]
     good, _ = answering(MEMBERS)
 

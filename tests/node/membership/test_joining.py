@@ -31,7 +31,6 @@ OTHERS = [
 ]
 NEW_VOTER = DescribedMember(3, "c", [URLS["c"]], False, False)
 USED_VOTER = DescribedMember(3, "c", [URLS["c"]], False, True)
-VOTER_OF_OLD_RELEASE = DescribedMember(3, "c", [URLS["c"]], False)
 NEW_LEARNER = DescribedMember(4, "c", [URLS["c"]], True, False)
 EMPTY = PeerDescription(FORMAT, 0, 0, [])
 UNUSED = [DescribedMember(n, "", [url], False, False) for n, url in enumerate(URLS.values(), 1)]
@@ -54,7 +53,6 @@ def listing(*own: DescribedMember, cluster: int = 5) -> PeerDescription:
         ({"a": JUST_CREATED, "b": EMPTY}, 3),
         ({"a": JUST_CREATED}, f"start {URLS['b']}"),
         ({"a": listing(NEW_VOTER), "b": listing(USED_VOTER)}, "has run at this address"),
-        ({"a": listing(VOTER_OF_OLD_RELEASE), "b": EMPTY}, "may have run at this address"),
         ({"a": listing(NEW_VOTER), "b": listing(NEW_LEARNER)}, "disagree"),
         ({"a": listing(NEW_LEARNER), "b": listing(cluster=6)}, "different clusters"),
         ({"a": listing()}, "coordctl member add"),
@@ -84,7 +82,6 @@ def test_only_an_id_that_never_ran_is_taken(
         ({1: "new", 2: "new"}, False),
         ({1: "new", 2: "new", 4: "empty"}, False),
         ({1: "new", 2: "new", 4: "used"}, False),
-        ({1: "new", 2: "new", 4: "unsure"}, False),
         ({1: "new", 2: "new", 4: "unlisted"}, False),
         ({1: "new", 2: "new", 4: "grown"}, False),
         ({1: "new", 2: "new", 6: "new"}, False),
@@ -99,9 +96,8 @@ def test_a_majority_can_confirm_a_new_voter(views: dict[int, str], joins: bool) 
         "new": [*others, NEW_VOTER],
         "empty": [],
         "used": [*others, USED_VOTER],
-        "unsure": [*others, VOTER_OF_OLD_RELEASE],
         "unlisted": others,
-        "grown": [*others, NEW_VOTER, DescribedMember(7, "", ["http://h7:1"])],
+        "grown": [*others, NEW_VOTER, DescribedMember(7, "", ["http://h7:1"], False, False)],
     }
     answers = {
         urls[member]: PeerDescription(FORMAT, 5, member, members[view])
@@ -120,7 +116,7 @@ async def test_a_start_counts_before_it_is_applied(tmp_path: Path) -> None:
         data = machine.codec.encode(envelope_of(Proposal(body, None), 1))
         log_of(member.replica).extend([Entry(1, core.last_index + 1, data=data)])
         answer = decode_description(describe(member.identity, machine, core))
-        return {each.member for each in answer.members if each.has_started is not False}
+        return {each.member for each in answer.members if each.has_started}
 
     other = min(member.peers)
     assert started_after(Put(b"a", b"1")) == set()

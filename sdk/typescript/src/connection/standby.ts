@@ -41,8 +41,7 @@ const LONG_ELECTION_MS = 5000;
 /** The backoff at a load balancer skips its shortest pauses, because each question there costs a handshake. */
 const BALANCER_BACKOFF_STEPS = 3;
 
-/** With `alone`, a member that does not know standbys answers even without a leader. */
-export const STANDBY_FEATURES = ["standby", "alone", "silent_members"];
+export const STANDBY_FEATURES = ["standby", "silent_members"];
 
 /** What `Standby` needs of the connection that it works for. */
 interface Host {
