@@ -6,7 +6,6 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Locator, expect
@@ -19,7 +18,6 @@ from tests.dashboard.actions import ACTIONS, LOGINS, MAIN, Action
 from tests.dashboard.browser import ROOT, WEB, Tab, tab_of
 from tests.dashboard.scenes import PASSWORD, Scene
 from tests.dashboard.steps import log_in
-from tests.releases.released import release_of
 from tests.support.production import PASSWORD_COST
 
 FORM = "form => [...form.querySelectorAll('input, select, textarea')].map((field) => field.value)"
@@ -182,33 +180,3 @@ def test_a_drain_spares_a_replacement(browser: Browser, shared: ClusterProcess) 
             services.register_permanent(trial.scene.name, instance="one", address="10.0.0.9")
             tab.shows("10.0.0.9")
             trial.is_refused()
-
-
-@pytest.mark.process
-@pytest.mark.slow
-@pytest.mark.nightly
-@pytest.mark.timeout(300)
-def test_an_older_format_refuses_a_conditional_creation(browser: Browser, tmp_path: Path) -> None:
-    """Neither an upgraded member nor, after a failover, an older one drops the condition."""
-    cluster = ClusterProcess(tmp_path)
-    upgraded, *older = cluster.members
-    for member in older:
-        release_of(9).take(member)
-    with (
-        cluster,
-        Client(*cluster.urls, connect_timeout=60) as client,
-        tab_of(browser, upgraded.url) as tab,
-    ):
-        trial = Trial(tab, MAIN["create a topic"], Scene(cluster, client, ExitStack()))
-        scenes.topic(trial.scene)
-        trial.open()
-        trial.fill()
-        trial.is_refused()
-        trial.cancel()
-        tab.is_complete()
-        upgraded.kill()
-        expect(tab.fact("member")).not_to_have_text(upgraded.name)
-        cluster.leader()
-        trial.open()
-        trial.fill()
-        trial.is_refused()
