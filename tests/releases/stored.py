@@ -14,10 +14,10 @@ import msgspec
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.releases.answers import ask, missing
-from tests.releases.released import Release, today
-from tests.support.ctl import Ctl
+from tests.releases.released import Release, run_quickly, today
 from tests.support.processes import START_SECONDS
 
+COORDCTL = ("-m", "coordinator.cli.coordctl")
 KEYS = "/v1/kv?prefix="
 MESSAGES = "/v1/topics/kept.a/messages"
 HISTORY = "/v1/kv?prefix=&revision={}"
@@ -44,11 +44,15 @@ from coordinator_sdk import Client
 async def work():
     return {"rows": 7}
 
+async def write(client, number):
+    await client.kv.put(f"kept/{number % 50}", str(number).encode() * 20)
+    await client.topics.publish("kept.a", str(number).encode())
+
 async def main():
     async with Client(sys.argv[1]) as client:
-        for number in range(int(sys.argv[2]), int(sys.argv[3])):
-            await client.kv.put(f"kept/{number % 50}", str(number).encode() * 20)
-            await client.topics.publish("kept.a", str(number).encode())
+        for first in range(int(sys.argv[2]), int(sys.argv[3]), 20):
+            await write(client, first)
+            await asyncio.gather(*(write(client, first + more) for more in range(1, 20)))
         await client.kv.delete("kept/7")
         lease = await client.leases.grant(600, keepalive=False)
         await client.kv.put("leased", b"1", lease=lease)
@@ -121,8 +125,8 @@ def check(release: Release, before: dict[str, Any], after: dict[str, Any]) -> No
 
 
 def fill(release: Release, server: CoordinatorProcess, first: int, end: int) -> None:
-    """Have a program of the release write."""
-    done = release.run("-c", FILL, server.url, str(first), str(end), str(release.format))
+    """Have a program of the release write, in rounds of 20 numbers."""
+    done = release.run_quickly("-c", FILL, server.url, str(first), str(end), str(release.format))
     assert done.returncode == 0, done.stderr
     if release.format >= 4:
         register_probed(server)
@@ -203,8 +207,9 @@ def check_backup(
     earlier revision in it."""
     backup = tmp_path / "backup"
     before = contents(source.url, release)
-    ctl = ("-m", "coordinator.cli.coordctl", "--endpoints", source.url)
-    done = release.run(*ctl, "snapshot", "save", str(backup))
+    done = release.run_quickly(
+        *COORDCTL, "--endpoints", source.url, "snapshot", "save", str(backup)
+    )
     assert done.returncode == 0, done.stderr
     with restored(backup, tmp_path / "restored") as server:
         keys = ask(server.url, "GET", KEYS)[1]
@@ -220,7 +225,9 @@ def check_backup(
 
 def restored(backup: Path, directory: Path, *options: str) -> CoordinatorProcess:
     """Make a data directory of a backup with today's program; gives a server for it."""
-    done = Ctl("").run("snapshot", "restore", str(backup), "--data-dir", str(directory), *options)
+    done = run_quickly(
+        *COORDCTL, "snapshot", "restore", str(backup), f"--data-dir={directory}", *options
+    )
     assert done.returncode == 0, done.stderr
     return CoordinatorProcess(directory)
 

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator_sdk import sync
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.releases.released import FORMATS, release_of, run
+from tests.releases.released import FORMATS, release_of, run_quickly
 from tests.support.nodejs import CLIENT, node
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -40,7 +40,9 @@ def run_typescript(client, *arguments):
 @pytest.mark.parametrize("is_server_released", [False, True])
 def test_each_client_continues_where_another_has_stopped(tmp_path, is_server_released):
     release = release_of(max(FORMATS))
-    old_python, python = partial(release.run, "-c", PYTHON), partial(run, "-c", PYTHON)
+    old_python, python = (
+        partial(each, "-c", PYTHON) for each in (release.run_quickly, run_quickly)
+    )
     old_typescript = partial(run_typescript, release.path / "sdk" / "typescript")
     typescript = partial(run_typescript, CLIENT)
     readers = [old_python, python, old_python, typescript, old_typescript, python]

@@ -47,7 +47,7 @@ def test_a_limited_user_rewinds_and_removes_large_groups_after_an_upgrade(
 
     release.take(server)
     with server:
-        filled = release.run("-c", FILL, server.url, PASSWORD)
+        filled = release.run_quickly("-c", FILL, server.url, PASSWORD)
         assert filled.returncode == 0, filled.stderr
         session = send("POST", "sessions", ttl_ms=600_000)["session"]
         for name in ("rewound", "removed"):

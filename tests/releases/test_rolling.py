@@ -15,6 +15,7 @@ from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.load import Load
 from tests.releases.released import FORMATS, Release, release_of, today
+from tests.releases.upgrade import PACE_SECONDS
 from tests.support.ctl import Ctl
 from tests.support.processes import leader_of
 
@@ -71,7 +72,7 @@ async def test_a_command_upgrades_a_cluster_under_load(
         assert failed.returncode == 1
         assert "exited with status 3; no other member was restarted" in failed.stderr
         with restarting(cluster, tmp_path) as restarted:
-            async with Load(cluster.url) as load:
+            async with Load(cluster.url, pace=PACE_SECONDS) as load:
                 await load.until_acknowledged(100)
                 leader = await leader_of(cluster)
                 done = await asyncio.to_thread(ctl.run, "upgrade", "--restart", COMMAND)

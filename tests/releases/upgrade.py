@@ -17,6 +17,9 @@ from tests.releases.released import Release, today
 from tests.support.processes import START_SECONDS, leader_of
 from tests.support.waiting import block_until
 
+PACE_SECONDS = 0.04
+"""Clients that never pause would use a whole core while the test waits for restarts."""
+
 
 async def lead(cluster: ClusterProcess, member: CoordinatorProcess) -> None:
     """Have a member lead."""
@@ -75,7 +78,7 @@ async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
         release.take(member)
     try:
         await asyncio.to_thread(cluster.start, 60)
-        async with Load(cluster.url) as load:
+        async with Load(cluster.url, pace=PACE_SECONDS) as load:
             await load.until_acknowledged(100)
             await replace(cluster, load, today, cluster.members[:2], all_lead=False)
             await replace(cluster, load, release.take, cluster.members[:2], all_lead=False)

@@ -1,16 +1,12 @@
 """Starts coordctl and servers quickly, by forking a process that has already imported them.
 
-The test process has threads, so a separate fork server does this: ``python -m tests.support.forked
-PROGRAM``. Its standard input is a socket, on which it receives five file descriptors for each
-child. Three are the standard streams, one has the arguments, and one is for reporting the process
-ID and the exit code.
+The test process has threads, so a separate process does this; see `tests.support.fork_server`.
 """
 
 from __future__ import annotations
 
 import atexit
 import contextlib
-import gc
 import json
 import os
 import select
@@ -19,16 +15,15 @@ import socket
 import socketserver
 import subprocess
 import sys
+import tempfile
 import threading
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Any, BinaryIO, NoReturn
+from typing import Any, BinaryIO
 
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support import slow_disk
-from tests.support.slow_site import sitecustomize
 
 SERVER = [sys.executable, "-m", "coordinator"]
 RELEASED = [sys.executable, "-P", "-m", "coordinator"]
@@ -39,12 +34,13 @@ RELEASED = [sys.executable, "-P", "-m", "coordinator"]
 def _forker(program: str, packages: str = "") -> socket.socket:
     ours, its = socket.socketpair()
     with its:
-        process = subprocess.Popen(
-            [sys.executable, *(["-P"] if packages else []), "-m", "tests.support.forked", program],
-            stdin=its.fileno(),
-            cwd=Path(__file__).parents[2],
-            env=os.environ | ({"PYTHONPATH": packages} if packages else {}),
-        )
+        process: Forked | subprocess.Popen[bytes]
+        if packages:  # The releases share one import of the libraries.
+            environment = os.environ | {"PYTHONPATH": packages}
+            process = Forked("libraries", [program], environment, [its.fileno(), 1, 2])
+        else:
+            command = [sys.executable, "-m", "tests.support.fork_server", program]
+            process = subprocess.Popen(command, stdin=its.fileno(), cwd=Path(__file__).parents[2])
 
     def end() -> None:
         ours.close()
@@ -222,110 +218,26 @@ def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) ->
         return Forked("coordinator", args, environment, files, packages=packages)
 
 
-# ---------------------------------------------------------------- in the process that forks
+def is_enabled() -> bool:
+    """Return whether this test run forks its servers."""
+    return getattr(CoordinatorProcess, "_launch", None) is launch
 
 
-def _serve(forker: socket.socket) -> None:
-    """Fork a child for each request. Only the children return."""
-    news: dict[int, int] = {}
-    exit_reader, exit_writer = socket.socketpair()
-    exit_writer.setblocking(False)
-    signal.set_wakeup_fd(exit_writer.fileno(), warn_on_full_buffer=False)
-    signal.signal(signal.SIGCHLD, lambda *_: None)
-    gc.freeze()
-    while True:
-        ready, _, _ = select.select([forker, exit_reader], [], [])
-        if exit_reader in ready:
-            exit_reader.recv(4096)
-            _report_exits(news)
-        if forker not in ready:
-            continue
-        _, files, _, _ = socket.recv_fds(forker, 1, 5)
-        if not files:
-            sys.exit()
-        *files, its_news = files
-        child = os.fork()
-        if child == 0:
-            signal.set_wakeup_fd(-1)
-            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for other in (forker, exit_reader, exit_writer):
-                other.close()
-            for file in (its_news, *news.values()):
-                os.close(file)
-            _prepare(files)
-            return
-        for file in files:
-            os.close(file)
-        news[child] = its_news
-        os.write(its_news, f"{child}\n".encode())
-
-
-def _report_exits(news: dict[int, int]) -> None:
-    """Report the exit code of each finished child to its requester."""
-    while news:
-        child, status = os.waitpid(-1, os.WNOHANG)
-        if child == 0:
-            return
-        file = news.pop(child)
-        with contextlib.suppress(BrokenPipeError):
-            os.write(file, f"{os.waitstatus_to_exitcode(status)}\n".encode())
-        os.close(file)
-
-
-def _prepare(files: list[int]) -> None:
-    """Set up the child as if a shell had started it."""
-    with open(files.pop()) as request:
-        args, environment, folder = json.load(request)
-    for number, file in enumerate(files):
-        os.dup2(file, number)
-        os.close(file)
-    os.chdir(folder)
-    os.environ.clear()
-    os.environ.update(environment)
-    if environment.get("PYTHONPATH") == slow_disk.SITE:
-        sitecustomize.install()
-    time.tzset()
-    sys.argv[1:] = args
-
-
-def _end(code: int) -> NoReturn:
-    """Exit as Python does, but without finalizing the objects inherited from the fork server."""
-    threading._shutdown()  # type: ignore[attr-defined]
-    atexit._run_exitfuncs()
-    gc.collect()
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(code)
-
-
-def _load_server() -> Callable[[], int]:
-    """Import the server and run it briefly, so that children inherit warm caches."""
-    import uvloop  # noqa: F401
-
-    import coordinator.app  # noqa: F401
-    from coordinator import metrics
-    from coordinator.cli import serve
-    from coordinator_sdk import testing
-
-    if hasattr(testing, "embedded"):  # Earlier releases have none.
-        with testing.embedded():
-            pass
-
-    def main() -> int:
-        serve._BEGAN, metrics._STARTED = time.monotonic(), time.time()
-        return serve.main()
-
-    return main
-
-
-if __name__ == "__main__":
-    if sys.argv[1] == "coordinator":
-        main = _load_server()
-        _serve(socket.socket(fileno=os.dup(0)))
-    else:
-        from coordinator.cli import coordctl
-
-        main = coordctl.main
-        _serve(socket.socket(fileno=os.dup(0)))
-        __file__ = coordctl.__file__  # The SDK names a client after the main file.
-    _end(main())
+def run_python(
+    args: Sequence[str], environment: Mapping[str, str], packages: str, timeout: float
+) -> subprocess.CompletedProcess[str]:
+    """Run ``-c CODE ...`` or ``-m MODULE ...`` in a process that has imported a server already."""
+    with (
+        open(os.devnull, "rb") as nothing,
+        tempfile.TemporaryFile("w+") as out,
+        tempfile.TemporaryFile("w+") as err,
+    ):
+        files = [file.fileno() for file in (nothing, out, err)]
+        process = Forked("coordinator", args, environment, files, packages=packages)
+        try:
+            code = process.wait(timeout)
+        finally:
+            process.kill()
+        out.seek(0)
+        err.seek(0)
+        return subprocess.CompletedProcess(args, code, out.read(), err.read())
