@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -141,6 +141,15 @@ class Load:
         await asyncio.gather(*self._tasks, *self._listening, return_exceptions=True)
         with suppress(CoordinatorError, TimeoutError):
             await self._stack.aclose()
+
+    @contextmanager
+    def slowed(self, pace: float) -> Iterator[None]:
+        """Use another pace while a test only waits, which saves CPU time."""
+        former, self._pace = self._pace, pace
+        try:
+            yield
+        finally:
+            self._pace = former
 
     async def until_acknowledged(self, more: int) -> None:
         """Wait until that many more changes have been acknowledged.

@@ -17,7 +17,7 @@ from tests.releases.answers import ask, missing
 from tests.releases.released import Release, run_quickly, today
 from tests.support.processes import START_SECONDS
 
-COORDCTL = ("-m", "coordinator.cli.coordctl")
+COORDCTL = ("-c", "from coordinator.cli.coordctl import main; raise SystemExit(main())")
 KEYS = "/v1/kv?prefix="
 MESSAGES = "/v1/topics/kept.a/messages"
 HISTORY = "/v1/kv?prefix=&revision={}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from coordinator.wire.command import FORMAT
@@ -18,7 +19,9 @@ from tests.support.processes import START_SECONDS, leader_of
 from tests.support.waiting import block_until
 
 PACE_SECONDS = 0.04
-"""Clients that never pause would use a whole core while the test waits for restarts."""
+"""Clients that never pause would use a whole core."""
+WAITING_PACE_SECONDS = 0.5
+"""Their pace while no member stops and no leader changes."""
 
 
 async def lead(cluster: ClusterProcess, member: CoordinatorProcess) -> None:
@@ -42,7 +45,8 @@ def check_hash_chains(cluster: ClusterProcess) -> None:
         assert float(gauges["differing"]) == float(gauges["rebuilt_total"]) == 0
         return float(gauges["compared_index"]) >= index
 
-    block_until(f"equal hash chains at entry {index}", lambda: all(map(agrees, cluster.members)))
+    for member in cluster.members:  # Members compare once a second, and their metrics are costly.
+        block_until(f"equal hash chains at entry {index}", partial(agrees, member), pause=0.5)
 
 
 async def replace(
@@ -58,13 +62,16 @@ async def replace(
     for member in members:
         await asyncio.to_thread(member.stop)
         take(member)
-        await asyncio.to_thread(member.start, 60)
+        with load.slowed(WAITING_PACE_SECONDS):
+            await asyncio.to_thread(member.start, 60)
         await load.until_acknowledged(100)
         for other in cluster.members if all_lead else [member]:
             await lead(cluster, other)
             await load.until_acknowledged(100)
         assert all(one.is_running for one in cluster.members), cluster.output()
-        await asyncio.to_thread(check_hash_chains, cluster)
+        with load.slowed(WAITING_PACE_SECONDS):
+            await asyncio.to_thread(check_hash_chains, cluster)
+        await load.until_all_write()  # The next stop meets the full load.
 
 
 async def upgrade_under_load(release: Release, tmp_path: Path) -> None:

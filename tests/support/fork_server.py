@@ -110,11 +110,11 @@ def _run_python() -> int:
     """Do what Python does with the arguments ``-c CODE ...`` or ``-m MODULE ...``."""
     option, target = sys.argv[1:3]
     sys.argv[:3] = [option]
-    if option == "-c":
-        exec(target, {"__name__": "__main__"})
-        return 0
     try:
-        runpy.run_module(target, run_name="__main__", alter_sys=True)
+        if option == "-c":
+            exec(target, {"__name__": "__main__"})
+        else:
+            runpy.run_module(target, run_name="__main__", alter_sys=True)
     except SystemExit as end:  # `_end` exits much faster than Python.
         if isinstance(end.code, int):
             return end.code
@@ -150,6 +150,8 @@ if __name__ == "__main__":
             importlib.import_module(library)
         _serve(socket.socket(fileno=os.dup(0)))
         sys.path[:0] = os.environ["PYTHONPATH"].split(os.pathsep)
+    elif sys.argv[1] == "coordinator":
+        importlib.import_module("coordinator.cli.coordctl")  # For restores, which need both.
     if sys.argv[1] == "coordinator":
         main = _load_server()
         _serve(socket.socket(fileno=os.dup(0)))

@@ -49,10 +49,10 @@ async def poll(
     return answer
 
 
-def block_until(what: str, condition: Callable[[], Any]) -> Any:
+def block_until(what: str, condition: Callable[[], Any], *, pause: float = 0.02) -> Any:
     """Block until a condition returns a true value, and return it; a failure names `what`."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (value := condition()):
         assert time.monotonic() < deadline, f"never came: {what}"
-        time.sleep(0.02)
+        time.sleep(pause)
     return value
