@@ -14,13 +14,14 @@ import msgspec
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.releases.answers import ask, missing
-from tests.releases.released import Release, today
-from tests.support.ctl import Ctl
+from tests.releases.released import Release, run_quickly, today
 from tests.support.processes import START_SECONDS
 
+COORDCTL = ("-c", "from coordinator.cli.coordctl import main; raise SystemExit(main())")
 KEYS = "/v1/kv?prefix="
 MESSAGES = "/v1/topics/kept.a/messages"
-SAME = (KEYS, "/v1/kv?prefix=&revision=5", "/v1/topics", MESSAGES)
+HISTORY = "/v1/kv?prefix=&revision={}"
+SAME = (KEYS, HISTORY, "/v1/topics", MESSAGES)
 ALIKE = ("/v1/leases", "/v1/services", "/v1/locks", "/v1/cluster/members", "/v1/users")
 """These tell how much time is left, too."""
 SAME_SINCE_8 = ("/v1/retention-rules", "/v1/roles/visitors")
@@ -43,11 +44,15 @@ from coordinator_sdk import Client
 async def work():
     return {"rows": 7}
 
+async def write(client, number):
+    await client.kv.put(f"kept/{number % 50}", str(number).encode() * 20)
+    await client.topics.publish("kept.a", str(number).encode())
+
 async def main():
     async with Client(sys.argv[1]) as client:
-        for number in range(int(sys.argv[2]), int(sys.argv[3])):
-            await client.kv.put(f"kept/{number % 50}", str(number).encode() * 20)
-            await client.topics.publish("kept.a", str(number).encode())
+        for first in range(int(sys.argv[2]), int(sys.argv[3]), 20):
+            await write(client, first)
+            await asyncio.gather(*(write(client, first + more) for more in range(1, 20)))
         await client.kv.delete("kept/7")
         lease = await client.leases.grant(600, keepalive=False)
         await client.kv.put("leased", b"1", lease=lease)
@@ -84,7 +89,8 @@ asyncio.run(main())
 def contents(url: str, release: Release) -> dict[str, Any]:
     """Everything that lasts, as a server shows it."""
     later = [path for format, paths in SINCE.items() if format <= release.format for path in paths]
-    found = {path: ask(url, "GET", path) for path in (*SAME, *ALIKE, *later)}
+    early = ask(url, "GET", "/v1/cluster/status")[1].get("origin", 0) + 5
+    found = {path: ask(url, "GET", path.format(early)) for path in (*SAME, *ALIKE, *later)}
     assert [path for path in (*SAME, *(found.keys() & SAME_SINCE_8)) if found[path][0] != 200] == []
     return found
 
@@ -119,8 +125,8 @@ def check(release: Release, before: dict[str, Any], after: dict[str, Any]) -> No
 
 
 def fill(release: Release, server: CoordinatorProcess, first: int, end: int) -> None:
-    """Have a program of the release write."""
-    done = release.run("-c", FILL, server.url, str(first), str(end), str(release.format))
+    """Have a program of the release write, in rounds of 20 numbers."""
+    done = release.run_quickly("-c", FILL, server.url, str(first), str(end), str(release.format))
     assert done.returncode == 0, done.stderr
     if release.format >= 4:
         register_probed(server)
@@ -201,8 +207,9 @@ def check_backup(
     earlier revision in it."""
     backup = tmp_path / "backup"
     before = contents(source.url, release)
-    ctl = ("-m", "coordinator.cli.coordctl", "--endpoints", source.url)
-    done = release.run(*ctl, "snapshot", "save", str(backup))
+    done = release.run_quickly(
+        *COORDCTL, "--endpoints", source.url, "snapshot", "save", str(backup)
+    )
     assert done.returncode == 0, done.stderr
     with restored(backup, tmp_path / "restored") as server:
         keys = ask(server.url, "GET", KEYS)[1]
@@ -218,7 +225,9 @@ def check_backup(
 
 def restored(backup: Path, directory: Path, *options: str) -> CoordinatorProcess:
     """Make a data directory of a backup with today's program; gives a server for it."""
-    done = Ctl("").run("snapshot", "restore", str(backup), "--data-dir", str(directory), *options)
+    done = run_quickly(
+        *COORDCTL, "snapshot", "restore", str(backup), f"--data-dir={directory}", *options
+    )
     assert done.returncode == 0, done.stderr
     return CoordinatorProcess(directory)
 
