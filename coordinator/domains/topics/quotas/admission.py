@@ -31,6 +31,10 @@ if TYPE_CHECKING:
 
 GROUPS_ASKED_MAX: Final = 16
 """How many groups of its topic a publish asks while the leader is late."""
+IN_FLIGHT_SHARE: Final = 32
+"""Meanwhile, a backlog of up to the quota divided by this counts as messages in flight."""
+TINY_SHARE: Final = 1024
+"""A topic of at most the quota divided by this loses nothing until the leader cuts it."""
 EXAMINED_MIN: Final = 16
 """How many messages a small publish examines to make room, since some may be in progress."""
 
@@ -64,10 +68,10 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
         if any(records.is_tight(gauge, added[gauge.unit]) for gauge in gauges):
             is_tight = True
             txn.note(Activity(scope))
-            levels = records.read_levels(txn, scope) or [0] * len(gauges)
+            levels = records.surveyed_levels(txn, scope, gauges)
             for gauge, level in zip(gauges, levels, strict=True):
                 # A level lies halfway to the limit, so this admits one large message that fits.
-                if gauge.used + added[gauge.unit] // 2 > max(level, records.default_level(gauge)):
+                if gauge.used + added[gauge.unit] // 2 > level:
                     unsurveyed.append((scope, gauge))
     if not is_tight:
         return
@@ -84,13 +88,14 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
     txn.allow_overdraft(is_replacing or txn.is_finishing)
     if not unsurveyed:
         return
-    scope, gauge = unsurveyed[0]
-    if record is not None and _make_room(txn, command, record, gauge, size):
+    if record is not None and _make_room(txn, command, record, unsurveyed[0][1], size):
         return
     if not txn.is_finishing:
         for name in islice(holding.holders(txn, namespace, topic), GROUPS_ASKED_MAX):
             if _has_backlog(txn, namespace, name) and _would_hold(txn, command, name):
-                raise _refusal(txn, scope, name)
+                for scope, gauge in unsurveyed:
+                    if _may_lag(txn, command, name, gauge, size):
+                        raise _refusal(txn, scope, name)
 
 
 def acknowledging(acknowledge: DomainCommand) -> DomainCommand:
@@ -109,7 +114,8 @@ def acknowledging(acknowledge: DomainCommand) -> DomainCommand:
             for mark in _marks(txn, publish):
                 group, _, scope = groups.parse_mark(mark.key)
                 txn.note(Forwarding(namespace, command.name, group))
-                if mark.value == records.CLOSED and group != command.name:
+                is_closed = mark.value == records.CLOSED and group != command.name
+                if is_closed and any(map(records.is_tight, txn.gauges(scope))):
                     raise _refusal(txn, scope, group)
         return result
 
@@ -173,24 +179,50 @@ def _make_room(
 ) -> bool:
     """Delete old messages of the topic, unless it is small; return whether any has gone.
 
-    A topic is not small if it alone exceeds the floor, or if the leader is already cutting it.
+    A topic is not small if it exceeds the floor or the free room, or if the leader is cutting it.
     """
     namespace, topic = command.namespace, command.topic
-    info = model.topic_view(txn, namespace, topic, record)
-    stored = model.stored_bytes(info.bytes, info.messages, topic)
-    used = {"bytes": stored, "objects": info.messages, "overhead_bytes": 0}[gauge.unit]
+    stored, messages = _measure(txn, command, record)
+    used = {"bytes": stored, "objects": messages, "overhead_bytes": 0}[gauge.unit]
     floor = gauge.limit // records.FLOOR_SHARE
     spare, oldest = stored * (used - floor) // used if used > floor else 0, []
-    if used and record.removed_by_quota and record.first_sequence > record.aged + 1:
+    is_being_cut = record.removed_by_quota and record.first_sequence > record.aged + 1
+    if used > (0 if is_being_cut else max(gauge.limit - gauge.used, gauge.limit // TINY_SHARE)):
         spare = max(spare, size + OVERHEAD_BYTES)  # The message takes the place of an equal one.
     if not spare:
         return False
-    messages = model.messages(namespace, topic, record.first_sequence)
-    for message in txn.scan(*messages, limit=EXAMINED_MIN + size // OVERHEAD_BYTES):
+    start, end = model.messages(namespace, topic, record.first_sequence)
+    for message in txn.scan(start, end, limit=EXAMINED_MIN + size // OVERHEAD_BYTES):
         if (spare := spare - model.stored_size(message)) < 0:
             break
         oldest.append(message)
     return cut(txn, namespace, topic, record, oldest, size if gauge.unit == "bytes" else 0)
+
+
+def _measure(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord) -> tuple[int, int]:
+    """Return the bytes and the number of a topic's messages, from the record's first one on."""
+    info = model.topic_view(txn, command.namespace, command.topic, record)
+    return model.stored_bytes(info.bytes, info.messages, command.topic), info.messages
+
+
+def _may_lag(txn: DomainTxn, command: TopicPublish, name: str, gauge: Gauge, size: int) -> bool:
+    """Return whether a group's backlog is large, if each of its topics has as much as this one."""
+    namespace, topic = command.namespace, command.topic
+    group, stored, messages = groups.group_record(txn, namespace, name), 0, 0
+    assert group is not None, "it holds"
+    if (record := model.read_topic(txn, namespace, topic)) is not None:
+        bounds = model.bounds(txn, namespace, topic, record)
+        needed = holding.HoldingGroup(txn, namespace, name, topic).first_needed(*bounds)
+        record.first_sequence = max(record.first_sequence, needed)
+        stored, messages = _measure(txn, command, record)
+    index = groups.all_of("ready", namespace, name, group.created_revision)
+    topics = max(1, txn.count(*index, limit=1 << 30))
+    amount = {
+        "bytes": max(stored, size) * topics + size * group.waiting,
+        "objects": max(messages, 1) * topics + group.waiting,
+        "overhead_bytes": records.INDEX_BYTES * (topics + group.waiting),
+    }[gauge.unit]
+    return amount > gauge.limit // IN_FLIGHT_SHARE
 
 
 def _refusal(txn: DomainTxn, scope: str, group: str) -> NoSpace:

@@ -189,9 +189,13 @@ class QuotaDuty:
     def _finish(self, scope: str, watch: _Watch) -> None:
         self._running.remove(scope)
         watch.gauges = gauges = self._node.machine.gauges(scope)
-        watch.triggers = [
-            max(at, gauge.used + max((gauge.limit - gauge.used) // 8, gauge.limit // 128, 1))
-            for gauge, at in zip(gauges, watch.triggers, strict=False)
-        ]
+        levels = records.surveyed_levels(NowView(self._node.keyspace), scope, gauges)
+        watch.triggers = list(map(_trigger, gauges, levels, watch.triggers))
         pause_ms = max(INTERVAL_MS, INTERVAL_MS_PER_STEP * watch.steps_done)
         watch.next_ms = self._node.replica.now_ms + pause_ms
+
+
+def _trigger(gauge: Gauge, level: int, useful: int) -> int:
+    """Return the usage at which to survey again: when that is useful, but well before the level."""
+    worthwhile = max(useful, gauge.used + (gauge.limit - gauge.used) // 8)
+    return max(min(worthwhile, (gauge.used + level) // 2), gauge.used + 1)

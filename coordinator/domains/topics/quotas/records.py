@@ -17,6 +17,7 @@ import msgspec
 
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import holding
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
 
 if TYPE_CHECKING:
     from coordinator.state.domain import Records
@@ -26,6 +27,8 @@ CLOSED: Final = b"closed"
 """The value of a mark that also refuses what consumers publish with their acknowledgments."""
 FLOOR_SHARE: Final = 16
 """The topics that yield to a quota together keep at least the quota divided by this."""
+INDEX_BYTES: Final = 2 * (OVERHEAD_BYTES + 80)
+"""About the overhead of a topic that waits in a group's index: its cursor and its place."""
 
 _decode_levels = msgspec.msgpack.Decoder(list[int]).decode
 
@@ -39,6 +42,12 @@ def read_levels(view: Records, scope: str) -> list[int]:
     """Return the surveyed levels of a scope, in the order of its gauges; empty if it has none."""
     stored = view.get(levels_key(scope))
     return [] if stored is None else _decode_levels(stored.value)
+
+
+def surveyed_levels(view: Records, scope: str, gauges: list[Gauge]) -> list[int]:
+    """Return, for each gauge of a scope, the usage beyond which the leader is late."""
+    stored = read_levels(view, scope) or [0] * len(gauges)
+    return [max(level, default_level(gauge)) for gauge, level in zip(gauges, stored, strict=False)]
 
 
 def default_level(gauge: Gauge) -> int:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import records as groups
 from coordinator.domains.topics.quotas import records
-from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -27,8 +26,6 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 PAGE_RECORDS: Final = 100
-INDEX_BYTES: Final = 2 * (OVERHEAD_BYTES + 80)
-"""About the overhead of a topic that waits in a group's index: its cursor and its place."""
 
 Topic = tuple[str, str]
 """A namespace and a topic."""
@@ -157,7 +154,9 @@ def _measure_group(view: Records, survey: Survey, namespace: str, stored: KeyVal
                 if amount.objects:
                     known = survey.needed.get((namespace, topic), sys.maxsize)
                     survey.needed[namespace, topic] = min(known, first)
-                    total = total.plus(amount._replace(overhead_bytes=INDEX_BYTES * is_queued))
+                    total = total.plus(
+                        amount._replace(overhead_bytes=records.INDEX_BYTES * is_queued)
+                    )
             yield
         if total.objects:
             survey.held = survey.held.plus(Amount(overhead_bytes=total.overhead_bytes))

@@ -156,7 +156,8 @@ class Checker:
             found.append(f"a publish to {added} has touched {[*deleted]}")
         if 16 * sum(self._unhandled.values()) > 15 * self._limit:
             found.append("the backlogs have filled the quota")
-        if deleted and 16 * self._history(added) < self._limit:
+        is_replaced = added and deleted.total() == 1  # One message has taken the place of another.
+        if deleted and not is_replaced and 16 * self._history(added) < self._limit:
             found.append("the history was cut below a sixteenth of the quota")
         return found
 

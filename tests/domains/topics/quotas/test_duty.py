@@ -50,6 +50,20 @@ def test_history_yields_to_keys_without_any_publish():
     play(scene)
 
 
+def test_the_leader_surveys_again_before_the_usage_reaches_the_surveyed_level():
+    async def scene(members):
+        for command in (QuotaPut(NS, "", QUOTA), QuotaPut(NS, "shop/")):
+            await members.leader().execute(command)
+        await members.leader().execute(Put(b"shop/large", bytes(QUOTA * 7 // 10)))
+        for _ in range(30):
+            await publish(members, "logs", 1)
+            node = members.leader()
+            gauges = node.machine.gauges(NS)
+            assert gauges[0].used <= records.surveyed_levels(NowView(node.keyspace), NS, gauges)[0]
+
+    play(scene)
+
+
 def test_a_new_leader_removes_the_marks_that_its_predecessor_left():
     async def scene(members):
         for command in (QuotaPut(NS, "", QUOTA), ConsumerGroupSet(NS, "slow", "clicks")):

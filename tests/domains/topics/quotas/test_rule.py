@@ -66,11 +66,22 @@ def test_a_backlog_harms_only_its_own_topics(limited, topic, is_leader_prompt):
     group(limited, "healthy", "mail")
     limited.set()
     assert OBJECTS // 3 < limited.fill(1000, topic) < 1000
-    assert refusal(limited, "orders.new").details["group"] == GROUP
     assert 0.7 < limited.used_share < 0.9
     limited.lead()
+    assert refusal(limited, "orders.new").details["group"] == GROUP
     assert [limited.fill(3, each) for each in ("alarms", "archive", "mail")] == [3, 3, 3]
     assert limited.kept("payments") == 5
+
+
+@pytest.mark.parametrize("topic", [TOPIC, "orders.{}"])
+def test_a_group_with_a_few_messages_in_flight_does_not_lag_while_the_leader_is_late(
+    limited, topic
+):
+    limited.is_leader_prompt = False
+    limited.put_keys(OBJECTS * 7 // 8)
+    limited.set()
+    assert limited.fill(4, topic) == 4
+    assert limited.fill(100, topic.replace("{}", "x{}")) < 15
 
 
 def test_the_error_has_the_details_of_a_full_quota(shop):
@@ -190,6 +201,16 @@ def test_small_topics_that_the_leader_has_cut_make_their_own_room_while_it_is_la
         limited.fill(40, "readings.{}")
     limited.is_leader_prompt = False
     assert [limited.fill(40, "readings.{}") for _ in range(10)] == [40] * 10
+
+
+@pytest.mark.parametrize("keys", [0, 200, 280])
+def test_a_burst_over_many_small_topics_leaves_room_while_the_leader_is_late(shop, keys):
+    shop.is_leader_prompt = False
+    shop.put_keys(keys)
+    shop.fill(3, "quiet", size=10)
+    assert [shop.fill(20, "readings.{}") for _ in range(30)] == [20] * 30
+    assert (shop.fill(1, "quiet", size=10), shop.kept("quiet")) == (1, 4)
+    assert shop.fill(1, "new") == 1
 
 
 def test_the_largest_topics_shrink_first(limited):
@@ -343,6 +364,11 @@ def test_a_healthy_group_does_not_fill_the_quota_with_the_backlog_of_another(lim
             limited.forward("first", "out")
     assert refused.value.details["group"] == "second"
     assert (limited.used_share < 0.96, limited.fill(3, "alarms")) == (True, 3)
+    limited.is_leader_prompt = False
+    limited.state.quota_bytes *= 2
+    limited.apply(QuotaPut(NS, "", 2 * QUOTA, 2 * OBJECTS))
+    limited.publish("in")
+    assert limited.forward("first", "out")
 
 
 @pytest.mark.parametrize("targets", [{"a": "a"}, {"a": "b", "b": "a"}])
