@@ -30,14 +30,16 @@ class ForgottenGaps:
     Args:
         request: The request of the subscription.
         revision: The revision at which it was opened.
+        progress: A revision up to which the client says that it has missed nothing; 0 for none.
 
     Attributes:
         is_progress_due: Whether the client should be sent its progress once it has caught up, so
             that the traces that were compared cannot cause a gap after a reconnect.
     """
 
-    def __init__(self, request: TopicSubscribe, revision: int) -> None:
+    def __init__(self, request: TopicSubscribe, revision: int, progress: int) -> None:
         self.is_progress_due = False
+        self._seen_revision = max(request.seen_revision, progress)
         self._request = request
         self._opened_at = revision
         self._began_at = request.ready_revision or revision
@@ -84,7 +86,7 @@ class ForgottenGaps:
             positions: The last sequence that was sent, by topic.
         """
         namespace, pattern = self._request.namespace, self._request.pattern
-        sent_to = max(sent_to, self._request.seen_revision)
+        sent_to = max(sent_to, self._seen_revision)
         since, self._checked_to = max(self._checked_to, sent_to), revision
 
         def is_new(trace: Trace) -> bool:

@@ -26,6 +26,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec.structs import replace
+
 from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.forgotten_gaps import ForgottenGaps
 from coordinator.domains.topics.lost_messages import LostMessages
@@ -80,6 +82,17 @@ class _Cursor:
     buffer: deque[KeyValue] = field(default_factory=deque)
 
 
+def _split_progress(request: TopicSubscribe, revision: int) -> tuple[TopicSubscribe, int]:
+    """Separate the progress that a client has saved from its positions; 0 if it has none."""
+    key = f"progress of {request.pattern}"
+    if key not in request.after:
+        return request, 0
+    after = dict(request.after)
+    progress = after.pop(key)
+    is_of_this_cluster = progress <= revision  # A restored cluster may not have reached it.
+    return replace(request, after=after), progress if is_of_this_cluster else 0
+
+
 class Replay:
     """The replay of one subscription.
 
@@ -95,6 +108,7 @@ class Replay:
         self, request: TopicSubscribe, revision: int, search: Callable[[], TopicSearch]
     ) -> None:
         self._search = search
+        request, progress = _split_progress(request, revision)
         self._namespace = request.namespace
         self._pattern = request.pattern
         self._start = REVISION if request.start == LATEST else request.start
@@ -105,6 +119,8 @@ class Replay:
         elif request.start == LAST:
             self._after = self._after or revision
         self._headers = request.headers
+        self._filtered_to = progress if request.headers else 0
+        """The saved progress: an earlier run has had every matching message up to here."""
         self._retained_at = 0
         """For a start with whatever is retained: the revision at which the subscription began."""
         if request.start in (EARLIEST, TIME):
@@ -138,7 +154,7 @@ class Replay:
         self._topic_count = 0
         self._sent_to = 0
         """Every message up to here has been delivered, even if a round is under way."""
-        self._forgotten_gaps = ForgottenGaps(request, revision)
+        self._forgotten_gaps = ForgottenGaps(request, revision, progress)
         self._lost_messages: LostMessages | None = None
         self._forgotten: set[str] = set()
         """Forgotten topics whose positions are needed until the next step."""
@@ -359,6 +375,8 @@ class Replay:
             position, gap = self._check_position(records, topic, record, position)
         if self._may_have_filtered and gap is None:
             position, gap = self._skip_filtered(records, topic, record, position)
+        if self._filtered_to:
+            position, gap = self._skip_removed(records, topic, record, position, gap)
         if self._suspended_at[0] and topic not in self._given:
             position, gap = self._skip_sent(records, topic, record, position, gap)
         following = record.after(position)
@@ -462,6 +480,21 @@ class Replay:
         if begin <= position:
             return position, None
         return begin, None if gap is None else TopicGap(topic, gap.first_sequence, position)
+
+    def _skip_removed(
+        self,
+        records: PublishedRecords,
+        topic: str,
+        record: TopicRecord,
+        position: int,
+        gap: TopicGap | None,
+    ) -> tuple[int, TopicGap | None]:
+        """Skip the removed messages, if the saved progress shows that none of them was missed."""
+        has_started_over = gap is not None and gap.after_sequence >= gap.first_sequence
+        _, first, revision_before = self._first_retained(records, topic, record)
+        if has_started_over or not 0 < revision_before <= self._filtered_to:
+            return position, gap
+        return max(position, first - 1), None
 
     def _check_position(
         self, records: PublishedRecords, topic: str, record: TopicRecord, position: int

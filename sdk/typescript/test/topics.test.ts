@@ -105,5 +105,6 @@ test("a subscription that would skip messages or match nothing is refused", asyn
     await assert.rejects(topics.subscribe(pattern), { code: "invalid_request", details: { field: "pattern" } });
   }
   for (const topic of ["busy", "quiet"]) await topics.publish(`${root}.${topic}`, topic);
-  assert.deepEqual(payloads(await take(await topics.subscribe(`${root}.>`, { start: "earliest", after }), 1)), ["quiet"]);
+  const saved = { ...after, [`progress of ${root}.>`]: 1 };
+  assert.deepEqual(payloads(await take(await topics.subscribe(`${root}.>`, { start: "earliest", after: saved }), 1)), ["quiet"]);
 });

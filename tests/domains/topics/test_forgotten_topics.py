@@ -19,7 +19,7 @@ from coordinator_sdk.protocol.topics import (
 )
 from tests.domains.topics.bench import NS, Bench
 from tests.domains.topics.forgetting import churn, forget
-from tests.domains.topics.subscriber import Subscriber
+from tests.domains.topics.subscriber import Subscriber, saved_positions
 
 TOPIC, PATTERN = "orders.a", "orders.>"
 
@@ -67,14 +67,54 @@ def test_a_subscriber_that_kept_up_reconnects_without_a_gap(pattern: str) -> Non
     assert not subscriber.gaps
 
 
-def test_a_position_that_names_no_topic_skips_no_message() -> None:
-    """Positions that programs saved before there were checkpoints contain such an entry."""
+def saved_after_churn(bench: Bench, pattern: str, unread: int = 0) -> dict[str, int]:
+    """Return the positions of a subscriber that was connected while its topic was forgotten."""
+    subscriber = Subscriber(bench, pattern=pattern, start="earliest")
+    for topic in (TOPIC, TOPIC, "orders.b", "orders.b", "orders.b"):
+        bench.publish(topic)
+    subscriber.receive()
+    forget(bench, TOPIC, "orders.b")
+    churn(bench, "orders.{}")
+    subscriber.receive()
+    subscriber.served.cancel()
+    return saved_positions(subscriber.stream, subscriber.messages[2 - unread :])
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("pattern", [TOPIC, "*.a"])
+def test_a_subscriber_that_read_everything_resumes_without_a_gap(pattern: str) -> None:
+    bench = Bench()
+    saved = saved_after_churn(bench, pattern)
+    assert gaps_of(bench, pattern, after={TOPIC: saved[TOPIC]})
+    resumed = Subscriber(bench, pattern=pattern, after=saved)
+    resumed.receive()
+    assert not resumed.gaps
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("pattern", [TOPIC, "*.a"])
+@pytest.mark.parametrize("loss", ["unread", "later", "restored"])
+def test_saved_progress_hides_no_loss(pattern: str, loss: str) -> None:
+    bench = Bench()
+    saved = saved_after_churn(bench, pattern, unread=int(loss == "unread"))
+    if loss == "restored":
+        saved[f"progress of {pattern}"] = 10**9
+    if loss != "unread":
+        bench.publish(TOPIC)
+        forget(bench, TOPIC)
+        churn(bench)
+    resumed = Subscriber(bench, pattern=pattern, after=saved)
+    resumed.receive()
+    assert resumed.gaps
+
+
+def test_saved_progress_skips_no_message() -> None:
+    """A program may lower a position, or drop it, to read messages again."""
     bench = Bench()
     revision = max(bench.publish(topic) for topic in ("a", "a", "b"))
     resumed = Subscriber(bench, start="earliest", after={"a": 1, "progress of >": revision})
     resumed.receive()
     assert [(each.topic, each.sequence) for each in resumed.messages] == [("a", 2), ("b", 1)]
-    assert not resumed.gaps
 
 
 def test_a_summary_does_not_concern_other_or_later_subscriptions() -> None:

@@ -19,6 +19,7 @@ from coordinator_sdk.protocol.topics import (
 )
 from coordinator_sdk.topics._message_stream import MessageStream
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
+from tests.domains.topics.subscriber import saved_positions
 from tests.support.steps import steps_of
 
 Sent = tuple[str, int]
@@ -160,10 +161,11 @@ def test_filtered_out_messages_are_not_a_gap(bench: Bench, monkeypatch: pytest.M
 
 @pytest.mark.parametrize("pattern", ["a", ">"])
 @pytest.mark.parametrize("was_full", [False, True])
+@pytest.mark.parametrize("is_saved", [False, True])
 def test_a_few_filtered_out_messages_are_not_a_gap(
-    bench: Bench, pattern: str, was_full: bool
+    bench: Bench, pattern: str, was_full: bool, is_saved: bool
 ) -> None:
-    """A reconnect gets a gap only if a message was removed unexamined."""
+    """A reconnect or a later run gets a gap only if a message was removed unexamined."""
     bench.machine.apply(TopicCreate(NS, "a", Retention(0, 3, 0)))
     reader = Reader(bench, pattern, headers={"kind": "x"})
     bench.settle()
@@ -176,11 +178,15 @@ def test_a_few_filtered_out_messages_are_not_a_gap(
     reader.outlet.set_full(False)
     bench.pass_time()
     reader.read()
+    saved = saved_positions(reader.stream)
 
     for published, gaps in ((3, []), (4, [15])):
         reader.subscription.cancel()
         sent = [publish(bench) for _ in range(published)]
-        reader.connect()
+        if is_saved:
+            reader = Reader(bench, pattern, headers={"kind": "x"}, after=saved)
+        else:
+            reader.connect()
         bench.settle()
         reader.read()
         assert [gap.first_sequence for gap in reader.gaps] == gaps

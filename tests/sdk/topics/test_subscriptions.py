@@ -10,7 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
-from coordinator_sdk import Client, Subscription, TopicTruncated, sync
+from coordinator_sdk import Client, FutureRevision, Subscription, TopicTruncated, sync
 from coordinator_sdk.errors import ConnectionLost, InvalidRequest
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import CoordinatorProcess, running
@@ -64,6 +64,20 @@ async def test_positions_that_would_skip_a_quiet_topic_are_refused(
     for remedy in ({"start": "earliest"}, {"checkpoint": checkpoint}):
         async with client.topics.subscribe(pattern, after=after, **remedy) as resumed:
             assert (await anext(resumed)).topic == "quiet"
+
+
+async def test_positions_that_an_earlier_release_saved_resume_from_their_revision(
+    client: Client,
+) -> None:
+    """The revision stands for the topics that were deleted, and for those without a message."""
+    revision = (await client.topics.publish_many([("read", "1"), ("dropped", "1")])).revision
+    await client.topics.publish_many([("read", "2"), ("quiet", "1")])
+    saved = {"read": 1, "revision of >": revision, "progress of >": revision}
+    async with client.topics.subscribe(">", after=saved) as resumed:
+        messages = [await anext(resumed) for _ in range(2)]
+    assert {(each.topic, each.sequence) for each in messages} == {("read", 2), ("quiet", 1)}
+    with pytest.raises(FutureRevision):  # The cluster was restored.
+        await client.topics.subscribe(">", after={"revision of >": 1 << 52}).open()
 
 
 async def test_a_subscription_to_many_topics_survives_a_reconnect(client: Client) -> None:
