@@ -31,8 +31,6 @@ if TYPE_CHECKING:
 
 GROUPS_ASKED_MAX: Final = 16
 """How many groups of its topic a publish asks while the leader is late."""
-IN_FLIGHT_SHARE: Final = 32
-"""Meanwhile, a backlog of up to the quota divided by this counts as messages in flight."""
 TINY_SHARE: Final = 1024
 """A topic of at most the quota divided by this loses nothing until the leader cuts it."""
 EXAMINED_MIN: Final = 16
@@ -222,7 +220,7 @@ def _may_lag(txn: DomainTxn, command: TopicPublish, name: str, gauge: Gauge, siz
         "objects": max(messages, 1) * topics + group.waiting,
         "overhead_bytes": records.INDEX_BYTES * (topics + group.waiting),
     }[gauge.unit]
-    return amount > gauge.limit // IN_FLIGHT_SHARE
+    return amount > gauge.limit // records.IN_FLIGHT_SHARE
 
 
 def _refusal(txn: DomainTxn, scope: str, group: str) -> NoSpace:

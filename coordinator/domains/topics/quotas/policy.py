@@ -127,8 +127,10 @@ def _lagging(
         left = (each.room - each.held) // TOLERATED_SHARE
         tolerated = max(left, each.gauge.limit // TOLERATED_QUOTA_SHARE)
         is_closed = 8 * each.held >= 7 * each.room
-        sizes = [(each.size(one.amount), one[:3]) for one in survey.backlogs.values()]
-        for size, mark in sorted(sizes):
+        sizes = [(each.size(one.amount), one[:3], one) for one in survey.backlogs.values()]
+        for size, mark, backlog in sorted(sizes):
+            if backlog.is_working and size <= each.gauge.limit // records.IN_FLIGHT_SHARE:
+                continue
             if size and (tolerated := tolerated - size) < 0:
                 closes = is_closed and not _feeds_itself(mark[0], mark[1], forwardings)
                 marks[mark] = records.CLOSED if closes else marks.get(mark, b"")

@@ -46,12 +46,16 @@ class Amount(NamedTuple):
 
 
 class Backlog(NamedTuple):
-    """What the groups with one pattern and filter have yet to handle, and the slowest of them."""
+    """What the groups with one pattern and filter have yet to handle, and the slowest of them.
+
+    ``is_working`` says whether a consumer of that group has a batch.
+    """
 
     namespace: str
     group: str
     pattern: str
     amount: Amount
+    is_working: bool
 
 
 @dataclass
@@ -144,6 +148,7 @@ def _measure_group(view: Records, survey: Survey, namespace: str, stored: KeyVal
     if not group.hold:
         return
     unsettled = yield from _count_unsettled(view, namespace, name, group)
+    batches = groups.all_of("batch", namespace, name, group.created_revision)
     for pattern in groups.patterns_of(group):
         total = Amount()
         for topic, is_queued in _pending_topics(view, namespace, name, group, pattern, unsettled):
@@ -161,7 +166,7 @@ def _measure_group(view: Records, survey: Survey, namespace: str, stored: KeyVal
         if total.objects:
             survey.held = survey.held.plus(Amount(overhead_bytes=total.overhead_bytes))
             kin = namespace, pattern, model.encode(sorted(group.headers.items()))
-            backlog = Backlog(namespace, name, pattern, total)
+            backlog = Backlog(namespace, name, pattern, total, bool(view.scan(*batches, limit=1)))
             if (other := survey.backlogs.get(kin)) is not None:
                 overhead = total.overhead_bytes + other.amount.overhead_bytes
                 backlog = max(other, backlog, key=lambda each: each.amount.bytes)

@@ -84,6 +84,18 @@ def test_a_group_with_a_few_messages_in_flight_does_not_lag_while_the_leader_is_
     assert limited.fill(100, topic.replace("{}", "x{}")) < 15
 
 
+def test_a_group_at_work_is_not_marked_for_a_few_messages_beside_a_backlog(limited):
+    limited.put_keys(OBJECTS // 2)
+    group(limited, "stopped", "clicks")
+    limited.fill(1000, "clicks")
+    limited.set()
+    limited.fill(1)
+    limited.take()
+    for _ in range(8):
+        assert limited.fill(1) == 1
+        limited.lead()
+
+
 def test_the_error_has_the_details_of_a_full_quota(shop):
     shop.set()
     shop.fill(1000)
