@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import functools
+import math
 import re
 import signal
 import sys
@@ -591,8 +592,14 @@ class Context:
         """Create a client whose workers SIGTERM drains; the command needs `worker_flags`."""
         client = self.client()
         workers = _internal.connection_of(client).workers
-        workers.grace = self.flags.grace
-        self.signals.drain_first(lambda: workers.drain_for_signal(is_held=True))
+        # After its own grace period, the SDK would return messages whose commands are stopping.
+        workers.grace = math.inf
+
+        async def drain() -> None:
+            draining = asyncio.create_task(workers.drain_for_signal(is_held=True))
+            await asyncio.wait([draining], timeout=self.flags.grace)
+
+        self.signals.drain_first(drain)
         return client
 
     def prepare(self) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import signal
 import subprocess
@@ -154,6 +155,7 @@ class ProcessTree:
         self._session = session
         self._known = [pid]
         self._stopping_sessions: set[int] = set()
+        self._kill_at = math.inf
 
     def running(self, *, is_stopping: bool = False) -> dict[int, Entry]:
         """Return the processes that are running, with parents before their children.
@@ -201,15 +203,20 @@ class ProcessTree:
         signal_each(number, running, signalled=in_group)
 
     async def stop(self, kill_after: float) -> None:
-        """Send SIGTERM, and SIGKILL to what remains after ``kill_after``; 0 sends only SIGKILL."""
-        if kill_after > 0:
+        """Send SIGTERM, and SIGKILL after ``kill_after``, and wait until all processes have ended.
+
+        With 0, it sends only SIGKILL. A further call can only bring the SIGKILL forward.
+        """
+        is_first = self._kill_at == math.inf
+        self._kill_at = min(self._kill_at, time.monotonic() + kill_after)
+        if is_first and kill_after > 0:
             self.send(signal.SIGTERM)
-        deadline = time.monotonic() + kill_after
-        while time.monotonic() < deadline:
+        while True:
+            if time.monotonic() >= self._kill_at:
+                self.send(signal.SIGKILL)
             if not self.running():
                 return
             await asyncio.sleep(POLL_SECONDS)
-        self.send(signal.SIGKILL)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,10 @@ from typing import TYPE_CHECKING, Any
 from ._base.cancellations import count_cancellations as count_cancellations
 from ._connection.cluster_check import check_cluster
 from ._connection.endpoints import parse_endpoint
+from ._connection.renewal import margin as margin
 from ._connection.websocket import WebSocket
+from ._grants.time_limit import check_time_limit as check_time_limit
+from ._workers.slot import time_limit_error as time_limit_error
 from .cluster._backup_download import Download as Download
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.child import Child, kill_after_loss
+from coordinator.cli.child import Child, Hold, kill_delay
 from coordinator.cli.errors import CommandError
 from coordinator_sdk.errors import OutcomeUnknown
 
@@ -28,6 +28,7 @@ async def hold(
     announce: Callable[[], None],
     command: Sequence[str],
     environment: Mapping[str, str],
+    time_limit: float | None = None,
 ) -> int | None:
     """Hold a grant until a signal or while a command runs, then release it.
 
@@ -39,17 +40,14 @@ async def hold(
         announce: Prints that it is held; called only without a command.
         command: The command to run; empty to wait for a signal.
         environment: Variables that describe the grant to the command.
+        time_limit: Seconds after which the command is stopped.
 
     Raises:
-        CommandError: The grant was lost.
+        CommandError: The grant was lost, or its command had to be stopped.
     """
-    name, code = f"{noun} {grant.name!r}", None
+    name, code, reason = f"{noun} {grant.name!r}", None, ""
     if command:
-        context.signals.catch_for_child()  # A signal during the start is for the command, too.
-        async with Child.supervised(command, environment, kill_after_loss(context)) as child:
-            code = await child.wait_while_held(
-                context, grant.lost, lambda: f"{name} was lost: {grant.reason_lost}"
-            )
+        code, reason = await _run(context, grant, name, command, environment, time_limit)
         if grant.lost.is_set():
             end = "continued without it" if context.flags.on_lost == "ignore" else "was stopped"
             raise CommandError(f"{name} was lost, and {command[0]!r} {end}")
@@ -61,9 +59,50 @@ async def hold(
         await release()
     except OutcomeUnknown:
         output.notify("Warning: the cluster is unreachable; the grant expires with its TTL")
+    if reason:
+        raise CommandError(f"{name} was given up, and {command[0]!r} was stopped: {reason}")
     if code:
         output.notify(f"Error: exit status {code}")
     return code
+
+
+async def _run(
+    context: Context,
+    grant: Grant,
+    name: str,
+    command: Sequence[str],
+    environment: Mapping[str, str],
+    time_limit: float | None,
+) -> tuple[int, str]:
+    """Run a command to its end; return its exit code, and why it was stopped early, if it was."""
+    session, kill_after, reason = grant.session, kill_delay(context), ""
+    assert session is not None
+    request = getattr(grant, "asked_to_leave", asyncio.Event())  # Permits are not handed over.
+
+    async def stop_when_due(kill_after: float) -> None:
+        nonlocal reason
+        try:
+            await asyncio.wait_for(request.wait(), time_limit)
+            reason = f"a hand-over was requested: {output.clean(getattr(request, 'reason', ''))}"
+        except TimeoutError:
+            reason = f"it exceeded its time limit of {time_limit:g} s"
+        await child.stop(kill_after)
+
+    hold = Hold(
+        grant.lost,
+        session.ttl,
+        lambda: output.notify(f"{name} was lost: {grant.reason_lost}"),
+        # After a forced release, the next holder has started already.
+        lambda: session.alive and "--kill-after" in context.flags.given_flags,
+    )
+    context.signals.catch_for_child()  # A signal during the start is for the command, too.
+    async with Child.supervised(command, environment, kill_after, hold=hold) as child:
+        stopping = None if kill_after is None else asyncio.create_task(stop_when_due(kill_after))
+        try:
+            return await child.wait_and_forward(context.signals), reason
+        finally:
+            if stopping is not None:
+                stopping.cancel()
 
 
 async def wait_for_signal(

@@ -8,7 +8,7 @@ import signal
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
-from coordinator.cli.child import Child, finish, kill_after_loss, loss_flags
+from coordinator.cli.child import Child, Hold, finish, kill_delay, loss_flags
 from coordinator.cli.command import CommandSet, Context, reads, worker_flags
 from coordinator.cli.domains import listing
 from coordinator.cli.errors import CommandError
@@ -108,14 +108,14 @@ async def _perform(context: Context, command: list[str], run: Run) -> None:
     """
     environment = {"COORD_JOB_TOKEN": str(run.token), "COORD_JOB_NAME": run.name}
     context.signals.catch_for_child()  # A signal during the start is for the command, too.
-    async with Child.supervised(command, environment, kill_after_loss(context)) as child:
+    hold = Hold(
+        run.lost,
+        context.flags.ttl,
+        lambda: output.notify(f"job {run.name!r} was lost: {run.reason_lost}"),
+    )
+    async with Child.supervised(command, environment, kill_delay(context), hold=hold) as child:
         ending = asyncio.ensure_future(
-            child.wait_while_held(
-                context,
-                run.lost,
-                lambda: f"job {run.name!r} was lost: {run.reason_lost}",
-                context.flags.grace,
-            )
+            child.wait_and_forward(context.signals, grace=context.flags.grace)
         )
         try:
             code = await asyncio.shield(ending)

@@ -8,7 +8,7 @@ import re
 import shutil
 from typing import TYPE_CHECKING
 
-from coordinator.cli.child import NOT_EXECUTABLE, Child, not_found
+from coordinator.cli.child import NOT_EXECUTABLE, Child, Hold, not_found
 from coordinator.cli.errors import CommandError
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ async def run_piped(
     environment: Mapping[str, str],
     *,
     wants_output: bool = False,
+    hold: Hold | None = None,
 ) -> tuple[int, bytes]:
     """Run a command with a payload; it is stopped if the caller is cancelled.
 
@@ -55,6 +56,7 @@ async def run_piped(
         payload: Its standard input.
         environment: Additional environment variables.
         wants_output: Whether to capture its standard output instead of inheriting ours.
+        hold: What it runs under.
 
     Returns:
         Its exit status, and the captured output.
@@ -65,7 +67,7 @@ async def run_piped(
     pipe = asyncio.subprocess.PIPE
     stdout = pipe if wants_output else None
     async with Child.supervised(
-        command, environment, KILL_AFTER_SECONDS, stdin=pipe, stdout=stdout
+        command, environment, KILL_AFTER_SECONDS, hold=hold, stdin=pipe, stdout=stdout
     ) as child:
         output = await child.communicate(payload)
         return await child.wait(), output

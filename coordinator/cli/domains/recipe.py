@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator.cli import output
-from coordinator.cli.child import Child, kill_after_loss
+from coordinator.cli.child import Child, Hold, kill_delay
 from coordinator.cli.domains import holding
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.keys import kv
@@ -128,8 +128,9 @@ async def lock(context: Context, client: Client, name: str, command: list[str]) 
             "ETCD_LOCK_KEY": claim.key.decode("utf-8", "surrogateescape"),
             "ETCD_LOCK_REV": str(claim.revision),
         }
-        async with Child.supervised(command, environment, kill_after_loss(context)) as child:
-            code = await child.wait_while_held(context, claim.lease.lost, lambda: "session expired")
+        hold = Hold(claim.lease.lost, claim.lease.ttl, partial(output.notify, "session expired"))
+        async with Child.supervised(command, environment, kill_delay(context), hold=hold) as child:
+            code = await child.wait_and_forward(context.signals)
         if claim.lease.lost.is_set():
             raise CommandError("session expired")
         if code:
