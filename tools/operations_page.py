@@ -59,7 +59,7 @@ FAMILIES: Final = {
     "Authentication": ("auth", "users", "roles", "role_rules", "api_keys"),
     "Cluster": ("cluster", "members", "alarms", "maintenance"),
     "Cluster bootstrap": ("discovery",),
-    "Connections": ("hello", "ping", "stream"),
+    "Connections": ("hello", "last_will", "ping", "stream"),
 }
 """The headings in order, with the prefixes of their operations. Any other prefix comes last."""
 

@@ -260,6 +260,10 @@ class Connection(Responder):
         for id in list(self.streams):
             self.fail(id, error)
 
+    def keep_will(self, frame: bytes) -> None:
+        """Keep changes, in place of any earlier ones, to apply when the client's process ends."""
+        raise invalid("operation", "a will needs a WebSocket")
+
     # Shared by all kinds of connection.
 
     def end_request(self, id: int) -> None:

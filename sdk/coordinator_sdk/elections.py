@@ -219,7 +219,7 @@ class Elections(HandsOver[ElectionInfo]):
         term = Leadership(self, name, timeout, ttl, owner, session)
         term._value = to_bytes(value, "value")
         term._health = health_check(check, every, failures)
-        return warn_if_unused(term)
+        return term
 
     async def run(
         self,
@@ -246,7 +246,7 @@ class Elections(HandsOver[ElectionInfo]):
         the error, and campaigns again after a pause that doubles from 1 s to 60 s.
 
         On SIGTERM, unless the program handles that signal itself, the function is cancelled. Once
-        it has ended, the process terminates, and resigns as its last act.
+        it has ended, the process terminates, and its last will resigns the term.
 
         Args:
             name: Name of the election.

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
+from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, ConsumerGroupSet, GivenBack
 from coordinator_sdk.protocol.kv import Cancel, Put, Txn, Watch
 from coordinator_sdk.protocol.publishing import MessageDraft
@@ -335,7 +336,9 @@ async def logins(round: Round) -> None:
     await round.read("ping")
     async with connected(round.url) as other:  # Only a new connection can greet.
         await other.open(round.request("topics.subscribe"))
-        round.connection.succeeded["hello"] += other.succeeded["hello"]
+        await other.call(round.request("last_will", frame=MSGPACK.encode_requests(0, [])))
+        for tag in ("hello", "last_will"):
+            round.connection.succeeded[tag] += other.succeeded[tag]
 
 
 async def cluster(round: Round) -> None:
@@ -402,7 +405,7 @@ CYCLES: Final[dict[Cycle, tuple[str, ...]]] = {
     sessions: ("sessions",),
     namespaces: ("namespaces", "quotas"),
     users: ("users", "roles", "role_rules", "api_keys"),
-    logins: ("auth", "hello", "ping"),
+    logins: ("auth", "hello", "last_will", "ping"),
     cluster: ("cluster", "alarms"),
     members: ("members",),
     lasting_objects: (),

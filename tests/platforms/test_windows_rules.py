@@ -40,13 +40,16 @@ POSIX_ONLY = re.compile(
 """Common names that Windows lacks, or that do not work there as they do elsewhere."""
 NOT_REACHED_ON_WINDOWS = {
     "_blocking/unconnected.py": {"os.register_at_fork"},
-    "_connection/process.py": {"os.register_at_fork"},
-    "_workers/last_act.py": {"signal.pthread_sigmask"},
-    "_workers/sigterm.py": {"os.register_at_fork", "signal.pthread_kill", "signal.pthread_sigmask"},
+    "_connection/process.py": {"os.register_at_fork", "os.sysconf"},
+    "_workers/sigterm.py": {
+        "loop.add_reader",
+        "os.register_at_fork",
+        "signal.pthread_kill",
+        "signal.pthread_sigmask",
+    },
     "cluster/_backup_target.py": {"os.O_NONBLOCK", "os.set_blocking"},
     "testing/__init__.py": {"signal.SIGSTOP", "signal.SIGCONT"},
     "web/_run_channel.py": {"asyncio.open_unix_connection"},
-    "web/_stop_signal.py": {"loop.add_reader"},
 }
 
 

@@ -7,17 +7,16 @@ import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
 from coordinator_sdk import Client, reaching
 from coordinator_sdk._base.work import call_in_thread
+from coordinator_sdk._workers.sigterm import noticing_stop
 from coordinator_sdk.errors import ClientError, ConnectFailed
 from coordinator_sdk.limits import _batches
 from coordinator_sdk.protocol.cluster import ClusterMembers
-from coordinator_sdk.web._stop_signal import HeldSignal, noticing_stop
 from tests.simulation.clock import VirtualLoop
 
 pytestmark = pytest.mark.process
@@ -135,15 +134,12 @@ async def test_a_crash_while_fetching_units_reaches_the_waiter(server):
                     pass
 
 
-@pytest.mark.parametrize(
-    "catch", [partial(HeldSignal, Mock()), noticing_stop], ids=["held", "noticed"]
-)
-def test_overlapping_applications_leave_signals_working(catch):
+def test_overlapping_applications_leave_signals_working():
     """The program's handler still runs if the first application to start is the first to stop."""
 
     async def overlap():
-        with contextlib.ExitStack() as second, catch(Mock()):
-            second.enter_context(catch(Mock()))
+        with contextlib.ExitStack() as second, noticing_stop(Mock()):
+            second.enter_context(noticing_stop(Mock()))
 
     handler = Mock()
     with contextlib.ExitStack() as stack:

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-import sys
 import warnings
 from collections.abc import Callable
 from unittest import mock
 
 import pytest
 
-from coordinator_sdk import Client, sync
+from coordinator_sdk import Client, NotHeld, sync
 from tests.sdk.server import fake_server
 
 MADE = {
-    "lock 'a'": "client.locks.lock('a')",
-    "lock 'b'": "client.locks.lock('b', reentrant=True)",
-    "set of locks 'a', 'b'": "client.locks.all('a', 'b')",
-    "semaphore 'a'": "client.locks.semaphore('a', limit=2)",
-    "leadership 'a'": "client.elections.lead('a')",
-    "place in group 'a'": "client.groups.join('a', size=2)",
     "share of 'a'": "client.groups.share('a', 4)",
     "KeyWatch": "client.kv.watch('a')",
     "ServiceWatch": "client.services.watch('a')",
@@ -96,8 +89,7 @@ async def test_used_or_kept_objects_do_not_warn() -> None:
                 pass
 
 
-@pytest.mark.parametrize("what", ["lock 'a'", "KeyWatch"])
-def test_an_object_whose_creation_was_interrupted_does_not_warn(what: str) -> None:
+def test_an_object_whose_creation_was_interrupted_does_not_warn() -> None:
     """A timeout or a signal can end the call before the program receives the object."""
 
     def run_interrupted(work: Callable[[], object]) -> None:
@@ -112,23 +104,27 @@ def test_an_object_whose_creation_was_interrupted_does_not_warn(what: str) -> No
     ):
         warnings.simplefilter("always")
         with pytest.raises(TimeoutError):
-            exec(MADE[what], {"client": client})
+            exec(MADE["KeyWatch"], {"client": client})
     assert caught == []
 
 
-def test_a_synchronous_lock_cannot_warn_while_it_is_being_created():
-    """It is created in the calling thread, where a signal can drop it after any step."""
-    sites = []
-
-    def note_site(frame, event, result):
-        if event == "return" and frame.f_code.co_name == "lock":
-            sites.append(result._creation_site)
-
-    locks = sync.Client().locks
-    profiler = sys.getprofile()
-    sys.setprofile(note_site)
-    try:
-        _kept = locks.lock("a")
-    finally:
-        sys.setprofile(profiler)
-    assert sites == [None]
+@pytest.mark.parametrize(
+    "code",
+    [
+        "locks.lock('a')",
+        "locks.lock('a', reentrant=True)",
+        "locks.all('a', 'b')",
+        "locks.semaphore('a', limit=2)",
+        "elections.lead('a')",
+        "groups.join('a', size=2)",
+    ],
+)
+@pytest.mark.parametrize("kind", [Client, sync.Client])
+def test_an_unused_grant_raises_at_its_next_use_instead_of_warning(kind: type, code: str) -> None:
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        exec(f"client.{code}", {"client": kind()})
+    assert caught == []
+    for use in ("check", "guard"):
+        with pytest.raises(NotHeld):
+            exec(f"client.{code}.{use}()", {"client": kind()})

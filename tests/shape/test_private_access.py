@@ -47,7 +47,7 @@ INTERFACE = [
     Allowed(
         "client _parts",
         "_make_part _make_link _link _client _start_over _start_workers _stop_workers _settle "
-        "_remind_later _close _set_aside _answers",
+        "_remind_later _close _answers",
         "The client creates its parts and runs their life cycle.",
     ),
     Allowed(
@@ -83,6 +83,7 @@ INTERFACE = [
         "_check_workers _answers",
         "An application starts its workers after it has connected.",
     ),
+    Allowed("_workers", "_end_parts _leave_will", "SIGTERM ends a client without closing it."),
     Allowed("_base", "_factory", "A decorator creates a new grant for each call."),
     Allowed(
         "testing",

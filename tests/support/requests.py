@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import inspect
 
 from coordinator_sdk.protocol.auth import KeyPermission
+from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.kv import (
     Txn,
 )
@@ -29,6 +30,7 @@ def body_of(kind: type[Any]) -> Any:
         "members.update": {"peer_urls": ["http://h:1"]},
         "roles.grant": {"key": KeyPermission(0, b"k")},
         "roles.revoke": {"key": KeyPermission(0, b"k")},
+        "last_will": {"frame": MSGPACK.encode_requests(0, [])},
         "sessions.open": {"application": "x"},
         "auth.init": {"password": "x"},
         "users.add": {"password": "x"},

@@ -1,4 +1,4 @@
-"""The identity of this process, detection of forks, and the frames of its threads."""
+"""The identity and children of this process, detection of forks, and the frames of its threads."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import sys
 import threading
 import weakref
 from itertools import chain, compress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
@@ -32,6 +33,23 @@ def process_facts() -> tuple[str, str, int]:
     with contextlib.suppress(OSError):
         host = platform.node()
     return application, host, os.getpid()
+
+
+def has_children(since: float) -> bool:
+    """Return whether a child process may still be working.
+
+    That is any child of `multiprocessing`, and on Linux any other that began after a time of `now`.
+    """
+    for folder in Path("/proc").glob("[0-9]*") if sys.platform == "linux" else ():
+        with contextlib.suppress(OSError):  # It has just ended.
+            fields = (folder / "stat").read_text(errors="replace").rpartition(")")[2].split()
+            is_new = int(fields[19]) + 1 >= since * os.sysconf("SC_CLK_TCK")
+            if is_new and fields[0] != "Z" and fields[1] == os.readlink("/proc/self"):
+                # The fork server and the resource tracker stay, but do no work.
+                if b"from multiprocessing." not in (folder / "cmdline").read_bytes():
+                    return True
+    processes: Any = sys.modules.get("multiprocessing.process")
+    return processes is not None and bool(processes.active_children())
 
 
 class Process:

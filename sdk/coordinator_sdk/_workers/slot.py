@@ -12,6 +12,7 @@ from .reads import forget_reads, taken_slots
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
+    from contextvars import Context
 
 CLEANUP_SECONDS = 0.4
 """How long a stop waits for work that it has cancelled."""
@@ -62,6 +63,10 @@ class Slot:
     def is_free(self) -> bool:
         """Whether everything that ran for the item has ended."""
         return not self._holds
+
+    def owns(self, context: Context) -> bool:
+        """Return whether a context is that of the item's code."""
+        return any(mark.slot is self for mark in context.get(_marks, ()))
 
     def end(self) -> None:
         """Report that the item is settled; further calls do nothing."""

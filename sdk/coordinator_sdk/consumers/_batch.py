@@ -113,10 +113,13 @@ class ReceivedBatch:
         earliest = self.start_by
         for message in list(self.messages.values()):
             if message.limit_at <= moment:
-                message.time_out(str(time_limit_error(self.consumer._time_limit or 0)))
+                message.time_out(
+                    str(time_limit_error(self.consumer._time_limit or 0)), is_held=True
+                )
             elif message.expires_at <= moment:
                 within = f"ack_within={self.ack_within:g} s"
-                message.time_out(f"it took longer than {within}; set time_limit, or call `extend`")
+                reason = f"it took longer than {within}; set time_limit, or call `extend`"
+                message.time_out(reason, is_held=False)
             else:
                 earliest = min(earliest, message.limit_at, message.expires_at)
         if self.messages and moment >= self._renewed_at + self.ack_within / 3:

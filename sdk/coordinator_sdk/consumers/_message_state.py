@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.work import error_text
 from .._grants.cancel_on_loss import Body, ThreadBody
+from .._grants.steps import LateRelease, steps_of
 from .._workers.reads import has_given_up, has_returned
 from ..errors import ClusterMismatch, Exhausted, MessageLost
-from ..protocol.consumers import Delivery, GivenBack
+from ..protocol.consumers import Delivery, GivenBack, MessageSettle
 from ._overruns import OVERRUNS
 
 if TYPE_CHECKING:
@@ -183,8 +184,8 @@ class MessageState:
 
         With ``together``, another message may have caused the error.
         """
-        if self.slot is not None and self.slot.threads:
-            OVERRUNS[self.slot] = self
+        if (slot := self.slot) is not None and slot.threads:
+            OVERRUNS[slot] = self
         self.end_slot()
         self.end_taker_slot()
         if not self.is_open:
@@ -196,13 +197,32 @@ class MessageState:
         elif error is not None:
             reason = error_text(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
             back = self._fail_try(reason)
-        self.batch.report(back=[back], together=together)
+        if not self._returns_later(back, slot):
+            self.batch.report(back=[back], together=together)
 
-    def time_out(self, reason: str) -> None:
+    def time_out(self, reason: str, *, is_held: bool) -> None:
         """Cancel its body, and return it to the group as a failed try."""
-        back = self._fail_try(reason)
+        is_threaded = self.slot is not None and bool(self.slot.thread or self.slot.threads)
+        self._take_away(reason, self._fail_try(reason), waits=is_held and not is_threaded)
+
+    def _take_away(self, reason: str, back: GivenBack, *, waits: bool) -> None:
+        # This comes first, because canceling a call of `run_in_executor` hides its origin.
+        is_late = waits and self._returns_later(back, self.slot)
         self.lose(reason)
-        self.batch.report(back=[back])
+        if not is_late:
+            self.batch.report(back=[back])
+
+    def _returns_later(self, back: GivenBack, slot: Slot | None) -> bool:
+        """Keep an ordered message until its work has ended; return False if there is no need."""
+        batch, consumer = self.batch, self.batch.consumer
+        if slot is None or not consumer._ordered_by:
+            return False
+        if not ((steps := steps_of(slot)) or slot.threads or self.slot is not None):
+            return False
+        place = consumer._namespace, consumer.group, batch.session.id, batch.token
+        LateRelease(self.title, batch.session, MessageSettle(*place, back=[back]), steps, slot=slot)
+        batch._forget(self.number)
+        return True
 
     def _fail_try(self, reason: str) -> GivenBack:
         """Note whether the failed try was the last one, and return its report."""
@@ -212,8 +232,8 @@ class MessageState:
     def interrupt(self) -> None:
         """Cancel its body, and return it without using a try, because its consumer is closed."""
         if self.is_open:
-            self.lose("its consumer was closed")
-            self.batch.report(back=[GivenBack(self.number, is_unused=True)])
+            back = GivenBack(self.number, is_unused=True)
+            self._take_away("its consumer was closed", back, waits=True)
         elif self.is_settled and self.is_in_handler and self.body is not None:
             self.body.task.cancel()  # The function of `Consumer.handle` still runs after settling.
 

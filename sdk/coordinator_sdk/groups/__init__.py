@@ -78,7 +78,7 @@ class Groups(Grants[GroupInfo]):
         check_size(size)
         member = GroupMember(self, name, check_timeout(timeout), check_ttl(ttl), owner, session)
         member._wanted_size, member._reason = size, reason
-        return warn_if_unused(member)
+        return member
 
     def share(
         self, name: str, parts: int, *, ttl: Duration = DEFAULT_TTL, reason: str = ""

@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from .._workers.sigterm import is_held
 from ._own_ports import listeners
 
 if TYPE_CHECKING:
@@ -30,22 +31,20 @@ class WebServer:
         self.is_supervised = _is_gunicorn() or _is_multiprocessing_child()
         self._parent = os.getppid()
         self._has_signal = False
-        # While uvicorn serves, a method of its `Server` handles the signals that stop it.
-        server = getattr(signal.getsignal(signal.SIGINT), "__self__", None)
-        self._uvicorn = server if hasattr(server, "should_exit") else None
+        self._uvicorn = _uvicorn_server()
         self._hypercorn_shutdown = _hypercorn_shutdown_event()
         self._inherited = _serving_sockets(port) if _is_gunicorn() else set()
         # A master that SIGUSR2 has started shares the port with the previous master's workers.
         self._has_sole_master = self.parent_keeps_listening() and "GUNICORN_PID" not in os.environ
 
     def note_signal(self) -> None:
-        """Record a SIGTERM that the server has not seen yet; this is safe in a signal handler."""
+        """Record a SIGTERM that the server has not seen yet."""
         self._has_signal = True
 
     @property
     def was_asked_to_stop(self) -> bool:
         """Whether this worker is known to have received a signal to stop."""
-        return self._has_signal or bool(getattr(self._uvicorn, "should_exit", False))
+        return self._has_signal or is_held() or bool(getattr(self._uvicorn, "should_exit", False))
 
     @property
     def has_seen_signal(self) -> bool:
@@ -70,6 +69,22 @@ class WebServer:
         return bool(self._inherited) and self._inherited <= _open_files(self._parent)
 
 
+def forget_signals() -> None:
+    """Keep uvicorn from ending by the signal that stopped it, which looks like a clean stop."""
+    getattr(_uvicorn_server(), "_captured_signals", []).clear()
+
+
+def _uvicorn_server() -> object:
+    # While uvicorn serves, a method of its `Server` handles the signals that stop it.
+    server = getattr(signal.getsignal(signal.SIGINT), "__self__", None)
+    return server if hasattr(server, "should_exit") else None
+
+
+def is_hypercorn_worker() -> bool:
+    """Return whether hypercorn has started this process, which then has no signal handler."""
+    return "hypercorn" in sys.modules and _is_multiprocessing_child()
+
+
 def _is_gunicorn() -> bool:
     software = os.environ.get("SERVER_SOFTWARE", "")  # The master sets it for its workers.
     return software.startswith("gunicorn") and "gunicorn.arbiter" in sys.modules
@@ -86,7 +101,7 @@ def _hypercorn_shutdown_event() -> Event | None:
     A master that stops kills its remaining workers as soon as one has exited. A worker that was
     waiting for a successor would then never reach the application's shutdown code.
     """
-    if "hypercorn" not in sys.modules or not _is_multiprocessing_child():
+    if not is_hypercorn_worker():
         return None
     # No public API gives the application this event; docs/adr/README.md lists the alternatives.
     arguments = getattr(sys.modules["multiprocessing"].current_process(), "_kwargs", {})

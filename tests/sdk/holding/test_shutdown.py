@@ -19,8 +19,8 @@ import anyio.to_thread
 import pytest
 
 from coordinator_sdk import Client, ClientClosed, NotFound, NotHeld, sync
-from coordinator_sdk._grants.steps import _step_in, end_steps
-from coordinator_sdk._workers.sigterm import NOTICE_SECONDS
+from coordinator_sdk._connection.process import innermost_frames
+from coordinator_sdk._grants.steps import _step_in
 from coordinator_sdk.testing import running
 from coordinator_sdk.web import coordinated
 from tests.sdk.holding.candidates import Candidate
@@ -361,7 +361,7 @@ async def test_a_late_release_watches_only_its_own_step(
 
 
 async def test_a_release_collects_no_garbage_while_it_lists_the_threads(
-    judge: sync.Client, name: str, monkeypatch: pytest.MonkeyPatch
+    judge: sync.Client, name: str, step: Step, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """That would deadlock early releases of Python 3.11, such as that of Debian 12."""
     could_collect: set[bool] = set()
@@ -371,6 +371,7 @@ async def test_a_release_collects_no_garbage_while_it_lists_the_threads(
         return {}
 
     async with Client(str(judge.endpoint)) as client, client.locks.lock(name, ttl=TTL):
+        await step.abandon("to_thread")
         monkeypatch.setattr(sys, "_current_frames", list_frames)
     assert could_collect == {sys.version_info >= (3, 12)}
     assert gc.isenabled()
@@ -384,7 +385,7 @@ def test_other_threads_never_see_a_release_change_the_collector(is_enabled: bool
         gc.disable()
     sys.setprofile(lambda *_: states.add(gc.isenabled()))
     try:
-        end_steps(object(), has_failed=False)
+        innermost_frames()
     finally:
         sys.setprofile(profiler)
         gc.enable()
@@ -546,7 +547,7 @@ def test_closing_releases_the_lock_of_a_thread_that_has_ended(
 def test_a_blocked_loop_still_runs_its_cleanup(judge: sync.Client, name: str) -> None:
     with signaled(judge, name, "blocked_loop", signal.SIGTERM) as program:
         with pytest.raises(subprocess.TimeoutExpired):
-            program.wait(NOTICE_SECONDS + 2.5)  # Also beyond the wait for an unresponsive loop.
+            program.wait(3.5)  # Beyond the wait for an unresponsive loop.
         program.stdin.close()
         assert "cleaned" in program.remaining_events()
 

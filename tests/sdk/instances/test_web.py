@@ -31,6 +31,7 @@ from coordinator_sdk import (
 )
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._grants import campaigns
+from coordinator_sdk._workers.sigterm import filtering_wakeups
 from coordinator_sdk.errors import ClientClosed
 from coordinator_sdk.sessions import Sessions
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
@@ -38,7 +39,6 @@ from coordinator_sdk.web import ServedPort, coordinated
 from coordinator_sdk.web import _served_port as served_port
 from coordinator_sdk.web import _shared_registration as shared_registration
 from coordinator_sdk.web._served_port import is_open, normalize_address, own_address
-from coordinator_sdk.web._stop_signal import HeldSignal
 from tests.support.listeners import listening
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -374,25 +374,27 @@ def test_a_held_signal_reaches_the_server_when_it_is_passed_on(
             seen.append("server")
             loop.call_soon_threadsafe(stopped.set)
 
-        def hold() -> None:
+        async def hold() -> None:
             seen.append("held")
             caught.set()
+            await may_pass.wait()
 
         if is_of_loop:
             loop.add_signal_handler(signal.SIGTERM, stop)
         else:
             signal.signal(signal.SIGTERM, stop)
-        other = asyncio.Event()
+        other, may_pass = asyncio.Event(), asyncio.Event()
         loop.add_signal_handler(signal.SIGUSR1, other.set)
-        with HeldSignal(hold, lambda: None) as held:
-            os.kill(os.getpid(), signal.SIGTERM)
-            await caught.wait()
-            os.kill(os.getpid(), signal.SIGTERM)
-            os.kill(os.getpid(), signal.SIGUSR1)
-            await other.wait()
-            seen.append("passed on")
-            held.pass_on()
-            await stopped.wait()
+        async with Client() as client:
+            with filtering_wakeups(), client._link.workers.draining_first(hold):
+                os.kill(os.getpid(), signal.SIGTERM)
+                await caught.wait()
+                os.kill(os.getpid(), signal.SIGTERM)
+                os.kill(os.getpid(), signal.SIGUSR1)
+                await other.wait()
+                seen.append("passed on")
+                may_pass.set()
+                await stopped.wait()
 
     former = signal.getsignal(signal.SIGTERM)
     try:
@@ -408,7 +410,7 @@ async def test_outside_of_the_main_thread_signals_are_left_alone() -> None:
     former = signal.getsignal(signal.SIGTERM)
 
     async def hold() -> Any:
-        with HeldSignal(lambda: None, lambda: None):
+        async with coordinated(service="threaded", port=free_port())():
             return signal.getsignal(signal.SIGTERM)
 
     assert await asyncio.to_thread(asyncio.run, hold()) == former

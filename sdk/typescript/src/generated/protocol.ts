@@ -1128,6 +1128,11 @@ export interface KindUsage {
   overhead_bytes: number;
 }
 
+export interface LastWill {
+  frame: string;
+  frame_encoding?: Encoding;
+}
+
 export interface LatchArrival {
   party: string;
   revision: number;
@@ -3007,6 +3012,7 @@ export interface Operations {
   "kv.put": { params: Put; result: PutResult; item: never };
   "kv.range": { params: Range; result: RangeResult; item: never };
   "kv.txn": { params: Txn; result: TxnResult; item: never };
+  "last_will": { params: LastWill; result: null; item: never };
   "latches.arrive": { params: LatchArrive; result: LatchArriveResult; item: never };
   "latches.follow": { params: LatchFollow; result: null; item: LatchState };
   "latches.get": { params: LatchGet; result: LatchInfo; item: never };
@@ -3223,7 +3229,7 @@ export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set([
 ]);
 
 /** The operations that bypass the log; never resend them. */
-export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set(["topics.drain", "topics.reply", "topics.request", "topics.signal"]);
+export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set(["last_will", "topics.drain", "topics.reply", "topics.request", "topics.signal"]);
 
 /** The actions of domain permissions. */
 export const ACTIONS = ["lock:acquire", "lock:read", "lock:force-release", "service:register", "service:read", "service:operate", "topic:publish", "topic:read", "topic:subscribe", "topic:operate", "election:campaign", "election:read", "election:operate", "job:run", "job:read", "job:operate", "discovery:create", "discovery:join", "limit:take", "limit:read", "limit:operate", "schedule:serve", "schedule:read", "schedule:operate", "session:open", "session:read", "session:operate", "lease:use", "quota:read", "cluster:read", "cluster:admin", "auth:admin", "backup:save"] as const;

@@ -1,0 +1,46 @@
+"""Stop an application that cannot go on, so that its supervisor sees a failure."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+import sys
+import threading
+from typing import Self
+
+from .._workers.sigterm import is_programs_handler
+from ._web_server import forget_signals, is_hypercorn_worker
+
+
+class Failure:
+    """Stops a running application, whose lifespan then raises the error as it leaves a ``with``.
+
+    A server only logs that error, so its process exits with status 1 once all cleanup has run.
+    """
+
+    def __init__(self) -> None:
+        self._error: Exception | None = None
+        self._lifespan = asyncio.current_task()
+        is_main = threading.current_thread() is threading.main_thread()
+        self._has_handler = is_main and is_programs_handler(signal.getsignal(signal.SIGTERM))
+
+    def stop_application(self, error: Exception) -> None:
+        """Signal the server, which ignores the end of a lifespan; without one, cancel that."""
+        self._error = error
+        logging.getLogger("coordinator_sdk").error("the application is stopping: %s", error)
+        if self._has_handler:
+            signal.raise_signal(signal.SIGTERM)
+        elif self._lifespan is not None:
+            self._lifespan.cancel()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        if self._error is None:
+            return
+        if self._lifespan is not None and (self._has_handler or is_hypercorn_worker()):
+            forget_signals()
+            self._lifespan.add_done_callback(lambda _: sys.exit(1))
+        raise self._error
