@@ -83,10 +83,10 @@ async def run_async(url: str, name: str, way: str) -> None:
 
 
 def run_sync(url: str, name: str, way: str) -> None:
-    def lead() -> None:
+    def lead(term: Any) -> None:
         if way == "thread":
             threading.Thread(target=step_forever).start()
-        while True:
+        while way == "stubborn" or not term.lost.is_set():  # A greenlet is not interrupted.
             with contextlib.suppress(*([BaseException] if way == "stubborn" else [])):
                 step_in_pool() if way == "pool" else step()
 

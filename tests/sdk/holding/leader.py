@@ -34,8 +34,7 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
         try:
             while True:
                 say("step")
-                with contextlib.suppress(*([BaseException] if way == "stubborn" else [])):
-                    await asyncio.sleep(3600 if way == "asleep" else STEP_SECONDS)
+                await asyncio.sleep(3600 if way == "asleep" else STEP_SECONDS)
         finally:
             await asyncio.sleep(3600 if way == "hanging" else 10 * STEP_SECONDS)
             await client.kv.put(name, "clean", guard=term)
@@ -61,7 +60,7 @@ async def lead_in_task(url: str, name: str, way: str) -> None:
         async with client.topics.consume(name, group=name, start="earliest") as consumer:
             await consumer.handle(handle)
 
-    async with Client(url, grace=0.2 if way == "stubborn" else TTL) as client:
+    async with Client(url, grace=TTL) as client:
         if way == "holder":
             await client.locks.lock(name, ttl=TTL).acquire()
         say("ready")
@@ -78,11 +77,9 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
             is_ready.wait()  # A test skips all events before "ready".
         try:
             while True:
-                if way != "stubborn":
-                    term.check()
+                term.check()
                 say("step")
-                with contextlib.suppress(*([BaseException] if way == "stubborn" else [])):
-                    time.sleep(3600 if way == "asleep" else STEP_SECONDS)
+                time.sleep(3600 if way == "asleep" else STEP_SECONDS)
         finally:
             time.sleep(3600 if way == "hanging" else 10 * STEP_SECONDS)
             client.kv.put(name, "clean", guard=term)
@@ -96,8 +93,6 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
             client.jobs.once(name, lambda: None)
         elif way == "nested":
             client.elections.run(f"{name}/inner", work, ttl=TTL)
-        elif way == "parent":  # The child ends when the test closes the pipe.
-            fork.Process(target=os.read, args=[os.dup(0), 1]).start()
         elif way == "forking":
             for _ in range(30):
                 child = fork.Process(target=os.read, args=[os.dup(0), 1])
@@ -112,7 +107,7 @@ def lead_in_thread(url: str, name: str, way: str, is_main: bool) -> None:
         client.elections.run(name, lead, ttl=3 if way == "hanging" else TTL)
         say("returned")
 
-    with sync.Client(url, grace=0.2 if way == "stubborn" else TTL) as client:
+    with sync.Client(url, grace=TTL) as client:
         if way == "holder":
             client.locks.lock(name, ttl=TTL).acquire()
         if is_main:

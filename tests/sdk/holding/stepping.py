@@ -49,16 +49,6 @@ async def hold(client: Client, name: str) -> None:
         await lead()
 
 
-async def block(url: str, name: str) -> None:
-    async with Client(url) as client:
-        await hold(client, name)
-
-
-async def job(url: str, name: str) -> None:
-    async with Client(url) as client, pausing(client):
-        await client.jobs.once(name, lead, ttl=TTL)
-
-
 async def inner(url: str, name: str) -> None:
     async with Client(url) as client:
         await client.elections.run(name, lambda _: hold(client, name), ttl=TTL)

@@ -20,11 +20,13 @@ import pytest
 
 from coordinator_sdk import Client, ClientClosed, NotFound, NotHeld, sync
 from coordinator_sdk._connection.process import innermost_frames
+from coordinator_sdk._grants import steps
 from coordinator_sdk._grants.steps import _step_in
 from coordinator_sdk.testing import running
 from coordinator_sdk.web import coordinated
 from tests.sdk.holding.candidates import Candidate
 from tests.sdk.holding.stepping import TTL
+from tests.support.steps import steps_of
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process]
@@ -66,8 +68,6 @@ def holder(judge: sync.Client, kind: str, name: str) -> object:
 @pytest.mark.parametrize(
     ("way", "number", "kind"),
     [
-        ("block", signal.SIGINT, "locks"),
-        ("job", signal.SIGINT, "jobs"),
         ("inner", signal.SIGTERM, "locks"),
         ("own_handler", signal.SIGTERM, "elections"),
         ("web", signal.SIGTERM, "elections"),
@@ -377,6 +377,52 @@ async def test_a_release_collects_no_garbage_while_it_lists_the_threads(
     assert gc.isenabled()
 
 
+@pytest.mark.parametrize("way", ["empty", "writing", "raising", "limited", "job"])
+async def test_an_ordinary_release_looks_at_no_thread(
+    judge: sync.Client, name: str, way: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """So it costs the same with any number of them."""
+    search = Mock(return_value=())
+
+    async def work() -> None:
+        if way != "empty":
+            await client.kv.put(name, "")
+        monkeypatch.setattr(steps, "_running_steps", search)
+        if way == "raising":
+            raise KeyError
+
+    async with Client(str(judge.endpoint)) as client:
+        with contextlib.suppress(KeyError):
+            if way == "job":
+                await client.jobs.once(name, work)
+            else:
+                async with client.locks.lock(name, time_limit=TTL if way == "limited" else None):
+                    await work()
+    search.assert_not_called()
+
+
+async def test_many_threads_make_searches_rare_and_only_pools_are_read(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    may_end, frames = threading.Event(), Mock(wraps=steps.innermost_frames)
+    threads = [threading.Thread(target=may_end.wait) for _ in range(100)]
+    monkeypatch.setattr(steps, "innermost_frames", frames)
+    monkeypatch.setattr(steps, "time", Mock(monotonic=lambda: 1.0))
+    monkeypatch.setattr(steps, "_last_search", (0.0, frozenset()))
+    await asyncio.to_thread(int)
+    few = steps_of(lambda: list(steps._running_steps()))
+    for thread in threads:
+        thread.start()
+    try:
+        assert steps_of(lambda: list(steps._running_steps())) <= few + 4 * len(threads)
+        frames.reset_mock()
+        for _ in range(3):
+            steps.earlier_steps()
+        frames.assert_called_once()
+    finally:
+        may_end.set()
+
+
 @pytest.mark.parametrize("is_enabled", [True, False])
 def test_other_threads_never_see_a_release_change_the_collector(is_enabled: bool) -> None:
     """Another thread can run wherever a profiler does, and may save or set the state there."""
@@ -430,21 +476,25 @@ async def test_a_block_that_ends_normally_does_not_wait_for_an_earlier_step(
         assert not holder(judge, "locks", name)
 
 
+@pytest.mark.parametrize("is_earlier", [False, True])
 @pytest.mark.parametrize("cause", [KeyError, TimeoutError])
-async def test_a_block_that_raises_waits_for_an_untraced_step_only_after_a_timeout(
-    judge: sync.Client, name: str, step: Step, cause: type[Exception]
+async def test_a_block_that_raises_waits_for_a_new_untraced_step_only_after_a_timeout(
+    judge: sync.Client, name: str, step: Step, cause: type[Exception], is_earlier: bool
 ) -> None:
     """A web handler raises routinely, and must not wait for another request's DNS lookup."""
     async with Client(str(judge.endpoint)) as client:
-        await step.abandon("executor")
+        if is_earlier:
+            await step.abandon("executor")
         with pytest.raises(ValueError):  # noqa: PT011, PT012
             async with client.locks.lock(name, ttl=TTL):
+                if not is_earlier:
+                    await step.abandon("executor")
                 try:
                     raise cause
                 except cause:
                     raise ValueError from None
         await client.kv.put(name, "")
-        assert bool(holder(judge, "locks", name)) == (cause is TimeoutError)
+        assert bool(holder(judge, "locks", name)) == (cause is TimeoutError and not is_earlier)
         step.may_end.set()
 
 

@@ -153,10 +153,10 @@ def test_a_leader_can_close_its_client_in_its_cleanup(url: str, client: str) -> 
         assert leader.returncode == -signal.SIGTERM
 
 
-def test_a_thread_that_sleeps_delays_nothing(
+def test_a_thread_that_hangs_ends_with_its_process_after_the_ttl(
     url: str, judge: sync.Client, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    with candidate(url, "thread", "asleep") as leader:
+    with candidate(url, "thread", "hanging") as leader:
         leader.wait_for("step")
         assert "cleaned" not in terminate_leader(judge, leader)
     assert "lead_in_thread.<locals>.lead " in capfd.readouterr().err  # The log names the function.
@@ -168,17 +168,6 @@ def test_a_cleanup_that_hangs_ends_after_the_ttl(url: str, client: str) -> None:
         leader.wait_for("step")
         leader.terminate()
         assert leader.wait() == -signal.SIGTERM
-
-
-@pytest.mark.parametrize("client", ["sync", "thread"])
-def test_a_leader_with_a_living_child_leaves_its_term_to_expire(
-    url: str, judge: sync.Client, client: str
-) -> None:
-    with candidate(url, client, "parent") as leader:
-        leader.wait_for("step")
-        leader.terminate()
-        assert leader.wait() == -signal.SIGTERM
-        assert judge.elections.get("a").leader is not None
 
 
 def test_a_child_that_was_just_forked_gets_the_signal(url: str) -> None:
@@ -203,18 +192,10 @@ def test_a_handler_that_c_code_has_set_stays(
     """The module `signal` reports the default action for it, as for `gevent.signal_handler`."""
     with candidate(url, client, "handler-in-c") as leader:
         leader.wait_for("step")
+        assert capfd.readouterr().err.count("C code handles SIGTERM") == 1
         leader.terminate()
         block_until("its traceback", lambda: "leader.py" in capfd.readouterr().err)
         assert leader.poll() is None
-
-
-@pytest.mark.parametrize("client", CLIENTS)
-def test_a_function_that_does_not_stop_ends_with_its_process(
-    url: str, judge: sync.Client, client: str
-) -> None:
-    with candidate(url, client, "stubborn") as leader:
-        leader.wait_for("step")
-        terminate_leader(judge, leader)
 
 
 @pytest.mark.parametrize("client", ["async", "sync"])

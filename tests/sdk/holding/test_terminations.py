@@ -73,7 +73,7 @@ def terminate(
                 time.sleep(delay)
             program.send_signal(number)
             status = program.wait(PATIENCE_SECONDS)
-            if way in ("thread", "stubborn") and delay is None:  # It must have resigned.
+            if way == "thread" and delay is None:  # It must have resigned.
                 successor.result()
             has_released = end_sessions(judge, program) == 0
         finally:
@@ -101,7 +101,7 @@ def test_nothing_runs_once_the_successor_has_begun(
     judge: sync.Client, tmp_path: Path, case: tuple[str, str, int]
 ) -> None:
     has_released = terminate(judge, tmp_path, case, None)
-    if case[1] in HOLDING_WAYS and case[2] == signal.SIGTERM:
+    if case[1] in (*HOLDING_WAYS, "stubborn") and case[2] == signal.SIGTERM:
         assert not has_released
 
 

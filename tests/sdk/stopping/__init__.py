@@ -1,0 +1,1 @@
+"""Every holder stops its work before its successor starts."""
