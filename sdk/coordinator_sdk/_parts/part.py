@@ -120,6 +120,8 @@ class WorkerPart(ClientPart):
         tasks = [
             task for task in self._worker_tasks if task is not caller and task.get_loop() is loop
         ]
+        for slot in self._link.workers.slots:
+            slot.is_cut_off |= slot.is_task_running
         running = [task for task in tasks if task.cancel()]
         if running:
             await asyncio.wait(running, timeout=within)

@@ -25,6 +25,7 @@ class Slot:
         task: The task that runs the item; None if a thread of the program does.
         thread: The identifier of the program's thread that runs the item; 0 if there is none.
         is_cancelled: Whether the grace period has ended for it.
+        is_cut_off: Whether its cleanup was cancelled too, so that what it started may go on.
         threads: How many threads of `run_in_thread` still run for it.
         stops: How many stops its own code is waiting for.
     """
@@ -36,6 +37,7 @@ class Slot:
         "_on_free",
         "_waiters",
         "is_cancelled",
+        "is_cut_off",
         "stops",
         "task",
         "thread",
@@ -49,7 +51,7 @@ class Slot:
         task: asyncio.Task[Any] | None,
     ) -> None:
         self.task = task
-        self.is_cancelled = False
+        self.is_cancelled = self.is_cut_off = False
         self.thread = 0
         self.threads = 0
         self.stops = 0

@@ -9,7 +9,7 @@ import sys
 import threading
 from typing import Self
 
-from .._workers.sigterm import is_programs_handler
+from .._workers.sigterm import programs_handler
 from ._web_server import forget_signals, is_hypercorn_worker
 
 
@@ -23,7 +23,7 @@ class Failure:
         self._error: Exception | None = None
         self._lifespan = asyncio.current_task()
         is_main = threading.current_thread() is threading.main_thread()
-        self._has_handler = is_main and is_programs_handler(signal.getsignal(signal.SIGTERM))
+        self._has_handler = is_main and programs_handler() is not None
 
     def stop_application(self, error: Exception) -> None:
         """Signal the server, which ignores the end of a lifespan; without one, cancel that."""
@@ -42,5 +42,6 @@ class Failure:
             return
         if self._lifespan is not None and (self._has_handler or is_hypercorn_worker()):
             forget_signals()
-            self._lifespan.add_done_callback(lambda _: sys.exit(1))
+            # hypercorn replaces a worker that exits with 0. After a failure, it ends with 0 itself.
+            self._lifespan.add_done_callback(lambda _: sys.exit(0 if is_hypercorn_worker() else 1))
         raise self._error

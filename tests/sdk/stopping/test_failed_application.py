@@ -16,8 +16,9 @@ from coordinator_sdk import Client
 from coordinator_sdk._grants import campaigns
 from coordinator_sdk.testing import free_port, running
 from coordinator_sdk.web import coordinated
+from tests.sdk.stopping.cells import end_session
 from tests.sdk.stopping.test_will import AS_PROCESS_1
-from tests.support.waiting import PATIENCE_SECONDS, until
+from tests.support.waiting import PATIENCE_SECONDS, block_until, until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -33,6 +34,7 @@ orders = coordinated(service="{name}", port={port}, drain={drain}, leader_only=[
 
 @contextlib.asynccontextmanager
 async def lifespan(app):
+    print("started")
     atexit.register(print, "exited")
     try:
         async with orders(app):
@@ -59,7 +61,6 @@ def url() -> Iterator[str]:
         (UVICORN, 0.1, []),
         pytest.param(f"{UVICORN} --loop asyncio", 0, [], marks=slow),
         pytest.param(UVICORN, 0.1, AS_PROCESS_1, marks=slow),
-        pytest.param("hypercorn app:app --bind 127.0.0.1:{port}", 0.1, [], marks=slow),
         pytest.param("hypercorn app:app --bind 127.0.0.1:{port} -w 0", 0.1, [], marks=slow),
     ],
 )
@@ -79,7 +80,32 @@ def test_a_leader_that_returns_at_once_fails_its_server(
         timeout=PATIENCE_SECONDS,
         check=False,
     )
-    assert (done.returncode, done.stdout.split()) == (1, ["cleaned", "exited"]), done.stderr
+    assert (done.returncode, done.stdout.split()) == (1, ["started", "cleaned", "exited"]), (
+        done.stderr
+    )
+
+
+@slow
+@pytest.mark.parametrize(
+    "server", ["hypercorn", "gunicorn -k uvicorn.workers.UvicornWorker", "gunicorn -k asgi"]
+)
+def test_a_server_with_workers_replaces_the_one_that_has_failed(
+    url: str, tmp_path: Path, server: str
+) -> None:
+    """It must neither keep that worker, nor end with a status that means success."""
+    port, log = free_port(), tmp_path / "log"
+    (tmp_path / "app.py").write_text(APPLICATION.format(name=uuid4().hex, port=port, drain=0.1))
+    command = [sys.executable, "-um", *server.split(), "app:app", "--bind", f"127.0.0.1:{port}"]
+    variables = {**os.environ, "COORDINATOR_ENDPOINTS": url, "PYTHONUNBUFFERED": "1"}
+    with log.open("w") as output:
+        master = subprocess.Popen(
+            command, cwd=tmp_path, env=variables, stdout=output, start_new_session=True
+        )
+    try:
+        block_until("a second worker", lambda: log.read_text().count("started") > 1)
+    finally:
+        end_session(master)
+    assert log.read_text().split()[:4] == ["started", "cleaned", "exited", "started"]
 
 
 async def test_a_leader_that_returns_later_resigns_and_is_restarted(

@@ -111,6 +111,7 @@ async def test_a_sample_of_the_table(url: str, tmp_path: Path) -> None:
         Cell("coordctl", "message", "SIGTERM", "child"),
         Cell("thread", "leader", "SIGTERM", "child"),
         Cell("async", "message", "Ctrl-C", "child"),
+        Cell("async", "schedule", "close", "child"),
         Cell("sync", "schedule", "close", "child"),
     ]
     await check(cells, url, tmp_path)
