@@ -60,6 +60,7 @@ def working(ctl: Ctl, words: str, code: str) -> Running:
     "words",
     [
         "lock killed --kill-after=100ms",
+        "lock killed-before-expiry --ttl=2s --kill-after=10m",
         "lock killed-at-once --on-lost=kill",
         "lock killed-permit --permits=2 --kill-after=100ms",
         "elect killed --kill-after=100ms",
@@ -132,6 +133,34 @@ def test_a_loss_ends_a_grandchild_that_ignores_sigterm(ctl: Ctl, code: str) -> N
     with ends_the_worker(running.stdout):
         ctl.ok("lock", "release", "lost", "--reason=test")
     assert running.ends() == 1
+
+
+def test_an_expiry_cuts_any_delay_short(ctl: Ctl) -> None:
+    running = working(ctl, "lock expired --ttl=2s --kill-after=10m", STUBBORN)
+    with ends_the_worker(running.stdout):
+        running.send(signal.SIGSTOP)
+        ctl.ok("lock", "expired", "--", "true")
+        running.send(signal.SIGCONT)
+    assert running.ends() == 1
+
+
+@pytest.mark.parametrize("is_hand_over", [False, True])
+def test_a_planned_stop_keeps_the_lock_during_the_cleanup(ctl: Ctl, is_hand_over: bool) -> None:
+    """The command is told to stop, and coordctl fails even if the command then succeeds."""
+    name = f"planned-{is_hand_over}"
+    text = "trap 'echo cleans; cat; exit 0' TERM; echo works; while :; do sleep 0.02; done"
+    limit = "10m" if is_hand_over else "1s"
+    flags = f"--time-limit={limit}", "--kill-after=10m"
+    running = ctl.start("lock", name, *flags, "--", "sh", "-c", text)
+    running.shows("works")
+    successor = ctl.start("lock", name, "--", "true")
+    if is_hand_over:
+        block_until("the request", lambda: not ctl.run("hand-over", "lock", name).returncode)
+    running.shows("cleans")
+    assert ctl.run("lock", name, "--timeout=0", "--", "true").returncode
+    assert successor.process.poll() is None
+    running.process.stdin.close()
+    assert (running.ends(), successor.ends()) == (1, 0)
 
 
 def test_a_step_in_its_own_group_gets_the_signal_that_ended_its_script(ctl: Ctl) -> None:

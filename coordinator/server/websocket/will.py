@@ -5,7 +5,7 @@ successor for a moment. It sends its releases as a will instead, and the end of 
 shows that it has exited.
 
 A proxy can end a connection too, and a member cannot tell the difference. So a client promises to
-exit within `WILL_EXIT_SECONDS` of sending its will, and the member waits for longer than that. In
+exit within `WILL_EXIT_MS` of sending its will, and the member waits for longer than that. In
 any doubt the will is dropped, and the sessions expire as after a crash.
 """
 
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.api.field_rules import invalid
 from coordinator_sdk.errors import RequestTooLarge
-from coordinator_sdk.protocol.cluster import WILL_EXIT_SECONDS
+from coordinator_sdk.protocol.cluster import WILL_EXIT_MS
 from coordinator_sdk.protocol.codec import MSGPACK
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 WILL_BYTES_MAX: Final = 65_536
 WILL_REQUESTS_MAX: Final = 1000
-DELAY_SECONDS: Final = 3 * WILL_EXIT_SECONDS
+DELAY_SECONDS: Final = 3 * WILL_EXIT_MS / 1000
 """The shortest time from the arrival of a will until it is applied."""
 LAPSE_SECONDS: Final = 2.0
 """A connection that outlasts its will by more than this belongs to a process that has not exited.

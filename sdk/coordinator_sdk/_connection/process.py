@@ -41,8 +41,8 @@ def has_children(since: float) -> bool:
     That is any child of `multiprocessing`, and on Linux any other that began after a time of `now`.
     """
     for folder in Path("/proc").glob("[0-9]*") if sys.platform == "linux" else ():
-        with contextlib.suppress(OSError):  # It has just ended.
-            fields = (folder / "stat").read_text(errors="replace").rpartition(")")[2].split()
+        with contextlib.suppress(OSError, IndexError):  # It has just ended.
+            fields = (folder / "stat").read_text(encoding="latin-1").rpartition(")")[2].split()
             is_new = int(fields[19]) + 1 >= since * os.sysconf("SC_CLK_TCK")
             if is_new and fields[0] != "Z" and fields[1] == os.readlink("/proc/self"):
                 # The fork server and the resource tracker stay, but do no work.

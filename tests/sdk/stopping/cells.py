@@ -26,6 +26,7 @@ HERE = Path(__file__).parent
 TIME_LIMIT = "3"
 WATCHED_SECONDS = 2 * work.STOP_SECONDS
 """How long work is watched beside its successor; an orphan would never end."""
+AS_PROCESS_1 = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
 SIGNALS = {"SIGTERM": signal.SIGTERM, "Ctrl-C": signal.SIGINT, "kill": signal.SIGKILL}
 COMMANDS = {
     "lock": "lock {name}",

@@ -16,8 +16,7 @@ from coordinator_sdk import Client
 from coordinator_sdk._grants import campaigns
 from coordinator_sdk.testing import free_port, running
 from coordinator_sdk.web import coordinated
-from tests.sdk.stopping.cells import end_session
-from tests.sdk.stopping.test_will import AS_PROCESS_1
+from tests.sdk.stopping.cells import AS_PROCESS_1, end_session
 from tests.support.waiting import PATIENCE_SECONDS, block_until, until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]

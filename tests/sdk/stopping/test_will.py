@@ -27,6 +27,7 @@ from coordinator_sdk.testing import free_port
 from tests.compat.consul.servers import started, unpacked
 from tests.deploy.nginx import nginx
 from tests.docs.blocks import is_taken
+from tests.sdk.stopping.cells import AS_PROCESS_1
 from tests.support.certificates import Authority
 from tests.support.member import Running, running
 from tests.support.tcp_proxy import Proxy
@@ -94,7 +95,6 @@ listen coordinator
     bind 127.0.0.1:{port}
     server member 127.0.0.1:{member}
 """
-AS_PROCESS_1 = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
 
 
 @pytest.fixture
