@@ -13,6 +13,7 @@ from __future__ import annotations
 import _thread
 import contextlib
 import os
+import socket  # noqa: F401 - `original` needs it loaded
 import sys
 import threading
 from abc import ABC, abstractmethod
