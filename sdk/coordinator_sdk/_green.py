@@ -13,7 +13,7 @@ from __future__ import annotations
 import _thread
 import contextlib
 import os
-import socket  # noqa: F401 - `original` needs it loaded
+import socket  # noqa: TC003 - `original` needs it loaded
 import sys
 import threading
 from abc import ABC, abstractmethod
@@ -57,6 +57,15 @@ own_idents: set[int] = set()
 def is_in_client_loop() -> bool:
     """Return whether the caller is a synchronous client's loop in a patched program."""
     return library() is not None and hasattr(this_thread, "background")
+
+
+def native_socketpair() -> list[socket.socket]:
+    """Return two connected, non-blocking sockets that any thread may use."""
+    ends = original("socket", "socketpair")()
+    pair = [original("socket", "socket")(fileno=end.detach()) for end in ends]
+    for end in pair:
+        end.setblocking(False)
+    return pair
 
 
 def start_native(function: Callable[[], object]) -> int:
@@ -141,10 +150,7 @@ class _EventletHub(Hub):
         self.greenlet = library().hubs.get_hub().greenlet
         self.is_main = original("threading", "main_thread")().ident == native_ident()
         self._functions: deque[Callable[[], object]] = deque()
-        ends = original("socket", "socketpair")()  # Any thread may use these.
-        self._reader, self._writer = [original("socket", "socket")(fileno=x.detach()) for x in ends]
-        self._reader.setblocking(False)
-        self._writer.setblocking(False)
+        self._reader, self._writer = native_socketpair()
         library().spawn_n(self._dispatch)
 
     def spawn(self, function: Callable[[], object]) -> None:
