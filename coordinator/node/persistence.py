@@ -24,6 +24,7 @@ from coordinator.storage.state import (
 from coordinator.storage.stream import read_snapshot
 from coordinator.storage.sync_queue import LogState
 from coordinator.storage.upkeep import SpaceReclaimer, release_space
+from coordinator.storage.verification import verify_state
 from coordinator.storage.write_behind import WriteBehind
 
 if TYPE_CHECKING:
@@ -275,6 +276,10 @@ class Persistence:
             "times": self._machine.keyspace.times.samples(),
         }
         return await save_backup(self._store, target, self._write_behind, facts)
+
+    async def verify(self) -> None:
+        """Raise `StorageError` if the state database is damaged, or cannot be read."""
+        await asyncio.to_thread(verify_state, self._store.path)
 
     async def reclaim_space(self) -> int:
         """Return the database's unused space to the file system; returns the bytes freed.

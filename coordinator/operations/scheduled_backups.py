@@ -21,7 +21,7 @@ from coordinator.storage.backup_folder import (
     own_backups,
     remove_abandoned,
 )
-from coordinator.storage.errors import ArchiveDamaged, StorageError
+from coordinator.storage.errors import StorageError
 from coordinator.storage.files import DIRECTORY_MODE
 from coordinator_sdk.errors import CoordinatorError, NoSpace
 from coordinator_sdk.protocol.cluster import BackupReport
@@ -135,14 +135,12 @@ class BackupSchedule:
         if times and now_ms < max(times) + self._interval_ms:
             return
         await fresh_within_timeout(node)
-        await asyncio.to_thread(self._make_room, backups, now_ms)
+        if (missing := await asyncio.to_thread(self._missing_bytes, backups, now_ms)) > 0:
+            await node.verify_state()  # A backup that cannot succeed must not displace good ones.
+            await asyncio.to_thread(backup_space.free_space, backups, missing)
         revision = node.revision
         target = folder / backup_name(node.cluster_id, now_ms, revision)
-        try:
-            status = await node.save_backup(target)
-        except ArchiveDamaged:
-            await asyncio.to_thread(target.unlink, missing_ok=True)
-            raise
+        status = await node.save_backup(target)
         _log.info("backup %s: revision %d, %d bytes", target, status.revision, status.size_bytes)
         self._update_report(await asyncio.to_thread(self._prune, revision, now_ms))
         assert self.report is not None
@@ -152,8 +150,8 @@ class BackupSchedule:
         self._folder.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
         return own_backups(list_backups(self._folder, self._node.cluster_id), revision, now_ms)
 
-    def _make_room(self, backups: list[ScheduledBackup], now_ms: int) -> None:
-        """Delete as many old backups as a new one needs, or none if that would not suffice.
+    def _missing_bytes(self, backups: list[ScheduledBackup], now_ms: int) -> int:
+        """Return how many bytes of old backups must be deleted to make room for a new one.
 
         Raises:
             NoSpace: There is no room for another copy of the state.
@@ -169,7 +167,7 @@ class BackupSchedule:
                 f"{backup_space.remedy(self._folder, self._node.cluster_id)}",
                 limit="disk",
             )
-        backup_space.free_space(backups, missing)
+        return missing
 
     def _prune(self, revision: int, now_ms: int) -> list[ScheduledBackup]:
         """Delete the backups that the retention no longer keeps, and return the rest."""

@@ -89,8 +89,10 @@ def verified_index(stored: Sequence[Any]) -> list[Any]:
     return [row[:8] for row in stored]
 
 
-def verify_all(path: Path, *, is_immutable: bool = False) -> None:
+def verify_all(path: Path, *, is_immutable: bool = False, may_be_old: bool = False) -> None:
     """Check all versions of a database against their checksums. Blocks.
+
+    With ``may_be_old``, skip those that `add_missing` has yet to give one.
 
     Raises:
         VersionDamaged: The disk has altered one.
@@ -100,10 +102,14 @@ def verify_all(path: Path, *, is_immutable: bool = False) -> None:
         sqlite_errors(f"reading {path}"),
         connect_blocking(path, is_immutable=is_immutable) as connection,
     ):
+        if may_be_old and "checksum" not in connection.exec_driver_sql(_COLUMNS).scalars().all():
+            return
+        is_unfilled = may_be_old and connection.exec_driver_sql(_NEWEST).scalar()
         driver: Any = connection.connection.driver_connection
         with closing(driver.execute(select_sql(schema.stored_versions))) as rows:
             for row in rows:
-                verified([row])
+                if not (is_unfilled and row[8] is None):
+                    verified([row])
 
 
 def add_missing(path: Path) -> None:

@@ -13,6 +13,7 @@ A *fact* is one named value of the metadata; see `schema.meta`.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
@@ -21,7 +22,7 @@ import msgspec
 from sqlalchemy import bindparam, select
 
 from coordinator.storage import schema
-from coordinator.storage.bulk import delete_sql, insert_sql, stream_rows
+from coordinator.storage.bulk import delete_sql, insert_sql, select_sql, stream_rows
 from coordinator.storage.errors import REMEDY, MetadataDamaged, StateDamaged
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ _MASK: Final = (1 << 64) - 1
 _META: Final = str(schema.meta.name)
 _INDEX: Final = "applied_index"
 _FACTS: Final = select(schema.meta).where(schema.meta.c.name.in_([_INDEX, DIGESTS_FACT]))
+_TABLE_NAMES: Final = "SELECT name FROM sqlite_master WHERE type = 'table'"
 _TABLES: Final = {**schema.RECORD_TABLES, _META: schema.meta}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -129,10 +131,31 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
     facts = await _read_facts(connection)
     if DIGESTS_FACT not in facts:
         return
+    found = {_META: await _table_digest(connection, _META)}
+    for name in schema.RECORD_TABLES:
+        with suppress(StateDamaged):
+            found[name] = await _table_digest(connection, name)
+    _compare(path, facts, found)
+
+
+def verify_blocking(connection: Connection, path: Path) -> None:
+    """Like `verify`, for a database that is not open. It may have an earlier schema."""
+    facts = {row.name: row.value for row in connection.execute(_FACTS)}
+    if DIGESTS_FACT not in facts:
+        return
+    found = dict.fromkeys(_TABLES, 0)
+    for name in found.keys() & connection.exec_driver_sql(_TABLE_NAMES).scalars():
+        for row in connection.exec_driver_sql(select_sql(_TABLES[name])):
+            found[name] = (found[name] + _sum(name, [row])) & _MASK
+    _compare(path, facts, found)
+
+
+def _compare(path: Path, facts: Mapping[str, bytes], found: Mapping[str, int]) -> None:
+    """Compare the digests of the readable tables with the stored ones."""
     stored = _decode(facts[DIGESTS_FACT])
     is_current = _is_current(stored, facts)
     if _META in stored.tables:
-        is_intact = await _table_digest(connection, _META) == stored.tables[_META]
+        is_intact = found[_META] == stored.tables[_META]
         # Stale digests must not match: if they do, only the index has changed (see the module).
         if is_intact != is_current or (_INDEX not in facts and stored.index):
             raise MetadataDamaged(
@@ -140,14 +163,9 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
             )
     if not is_current:
         return
-    damaged = []
-    for name in schema.RECORD_TABLES:
-        try:
-            is_intact = await _table_digest(connection, name) == stored.tables.get(name, 0)
-        except StateDamaged:
-            is_intact = False
-        if not is_intact:
-            damaged.append(name)
+    damaged = [
+        name for name in schema.RECORD_TABLES if found.get(name) != stored.tables.get(name, 0)
+    ]
     if damaged:
         names = ", ".join(damaged)
         raise StateDamaged(f"{path} is damaged: the records in {names} were altered; {REMEDY}")
@@ -208,7 +226,7 @@ def _changed(
     return changed
 
 
-def _sum(name: str, rows: Iterable[tuple[Any, Any]]) -> int:
+def _sum(name: str, rows: Iterable[Sequence[Any]]) -> int:
     if name == _META:
         rows = [row for row in rows if row[0] not in (DIGESTS_FACT, _INDEX)]
     digests = [blake2b(_encode((key, data)), digest_size=8).digest() for key, data in rows]

@@ -218,6 +218,7 @@ def check_backup(
 
 def restored(backup: Path, directory: Path, *options: str) -> CoordinatorProcess:
     """Make a data directory of a backup with today's program; gives a server for it."""
+    Ctl("").ok("snapshot", "status", str(backup))
     done = Ctl("").run("snapshot", "restore", str(backup), "--data-dir", str(directory), *options)
     assert done.returncode == 0, done.stderr
     return CoordinatorProcess(directory)

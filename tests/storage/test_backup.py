@@ -15,6 +15,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from coordinator.state.keyspace.load import Loader
+from coordinator.state.keyspace.ranges import drain
+from coordinator.state.keyspace.records import DIGEST_MASK, KeyspaceMeta, event_of, rows_digest
 from coordinator.storage import paced_copy
 from coordinator.storage.backup import (
     MAGIC,
@@ -25,21 +28,31 @@ from coordinator.storage.backup import (
 )
 from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StorageError, StorageFailed
 from coordinator.storage.files import DiskFiles
-from coordinator.storage.state import StateStore
+from coordinator.storage.state import StateStore, VersionRow
 from coordinator.storage.write_behind import WriteBehind
 from tests.storage.batches import all_versions, batch, check_integrity, row
 from tests.support.waiting import PATIENCE_SECONDS
 
 
+def counters(rows: list[VersionRow]) -> bytes:
+    """Return the keyspace's fact for a database with these rows."""
+    loader = Loader()
+    loader.rows(rows)
+    keyspace = drain(loader.finish_steps(KeyspaceMeta(rows[-1][0]), verify=False))
+    newest = {(each[2], each[3]): event_of(each).kv for each in rows}
+    digest = sum(rows_digest(space, [kv]) for (space, _), kv in newest.items() if kv.version)
+    return msgspec.msgpack.encode([rows[-1][0], 1, keyspace.bytes_used, digest & DIGEST_MASK])
+
+
 @pytest.fixture
 async def store(tmp_path: Path):
     store = await StateStore.open(tmp_path / "state.db")
-    numbers = msgspec.msgpack.encode([6, 1, 900, 0])
-    facts = {"keyspace": numbers, "applied_term": 3, "cluster_id": 77}
+    facts = {"applied_term": 3, "cluster_id": 77}
     change = batch(9, row(2, key=b"a"), row(3, key=b"b"), row(4, key=b"a"), **facts)
     change.versions.append((5, 0, 0, b"b", 0, 0, 0, b""))
     change.versions.append((6, 0, 1, b"system", 6, 1, 0, b"x"))
     change.put("leases", 5, b"five")
+    change.meta["keyspace"] = counters(change.versions)
     await store.write(change)
     yield store
     await store.close()
@@ -91,6 +104,7 @@ async def fill(store: StateStore, megabytes: int) -> None:
     """Write so many values of a megabyte."""
     for number in range(10, 10 + megabytes):
         await store.write(batch(number, row(number, key=b"%d" % number, size=1 << 20)))
+    await store.write(batch(number, keyspace=counters(await all_versions(store))))
 
 
 async def test_a_large_backup_is_synced_in_portions(
@@ -175,7 +189,7 @@ async def test_backup_includes_unwritten_changes(store: StateStore, tmp_path: Pa
     errors: list[StorageError] = []
     queue = WriteBehind(store, on_error=errors.append, flush_interval_seconds=3600.0)
     queue.start()
-    numbers = msgspec.msgpack.encode([7, 1, 900, 0])
+    numbers = counters([*await all_versions(store), row(7, key=b"c")])
     queue.add(batch(10, row(7, key=b"c"), keyspace=numbers))
     status = await save_backup(store, tmp_path / "backup.db", queue)
     assert (status.applied_index, status.revision, status.keys) == (10, 7, 2)
