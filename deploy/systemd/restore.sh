@@ -68,5 +68,10 @@ done
 trap - EXIT
 
 on_all systemctl stop coordinator
+if [[ $CLUSTER != *,* ]]; then
+    # A member that is restored alone refuses settings that still list the lost machines.
+    on_all "sed -i -e '/^initial-cluster *=/s|=.*|= \"$CLUSTER\"|' \
+        -e '/^initial-cluster-state/s|auto|existing|' /etc/coordinator/coordinator.toml"
+fi
 on_all mv -T --backup=numbered "$data.$token" "$data"
 on_all systemctl enable --now coordinator

@@ -18,7 +18,7 @@ ENDPOINTS = "COORDINATOR_ENDPOINTS=" + ",".join(f"http://localhost:{n}2379" for 
 
 def test_the_cluster_passes_the_checks_from_its_host(docker: Node) -> None:
     """Each member advertises a URL for the host and one for containers, and the tools cope."""
-    for line in docker.section("Three members with Docker Compose").block("docker compose"):
+    for line in docker.section("Three members with Docker Compose").block("up --build"):
         docker.run(line)
     with judged(docker, ENDPOINTS):
         for check in ("doctor", "endpoint health --cluster"):
@@ -47,3 +47,14 @@ def test_a_rolling_upgrade_from_the_last_release(docker: Node) -> None:
             assert "warning" not in docker.run(f"{ENDPOINTS} {wait}").lower()
             docker.run(f"{COMPOSE} up --wait member-{name}")
         assert docker.run(versions).count(__version__) == 3
+
+
+def test_a_restore_makes_one_cluster_of_the_backup(docker: Node) -> None:
+    section = docker.section("Three members with Docker Compose")
+    docker.run(f"{COMPOSE} up --wait")
+    docker.run(f"export {ENDPOINTS}; coordctl put kept 1 && coordctl snapshot save saved.db")
+    docker.run(f"{ENDPOINTS} coordctl del kept")
+    docker.run(section.command(" cp "))
+    docker.run(section.command("compose-restore.sh").replace("backups/FILE.db", "saved.db"))
+    docker.run(f"{ENDPOINTS} coordctl doctor")
+    assert "kept" in docker.run(f"{ENDPOINTS} coordctl get kept")

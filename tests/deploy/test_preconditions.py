@@ -160,3 +160,15 @@ def test_a_restore_to_a_revision_works_on_a_mounted_volume(machines: Machines) -
     assert (machines.folder / "b" / DATA / "flags").read_text().endswith("--to 7\n")
     calls = (machines.folder / "b/calls").read_text().splitlines()
     assert calls == ["stop coordinator", "enable --now coordinator"]
+
+
+def test_a_machine_that_is_restored_alone_no_longer_lists_the_others(machines: Machines) -> None:
+    settings = (
+        'initial-cluster = "a=https://a:2380,b=https://b:2380"\ninitial-cluster-state = "auto"\n'
+    )
+    machines.write("a/etc/coordinator/coordinator.toml", settings)
+    done = machines.run(". deploy/systemd/env.sh a; deploy/systemd/restore.sh backup.db")
+    assert done.returncode == 0, done.stderr
+    assert (machines.folder / "a/etc/coordinator/coordinator.toml").read_text() == (
+        'initial-cluster = "a=https://a:2380"\ninitial-cluster-state = "existing"\n'
+    )

@@ -57,6 +57,14 @@ async def discover_srv(
             await asyncio.sleep(retry_s)
 
 
+async def count_srv_members(config: Config) -> int:
+    """Return the number of members in DNS; 0 if that is unknown, so as not to block a restart."""
+    try:
+        return len(await _member_urls(config, Resolver()))
+    except (ConfigError, DnsFailed, InvalidDomainName):
+        return 0
+
+
 async def _member_urls(config: Config, resolver: Resolver) -> list[str]:
     """Return the peer URLs of all members, sorted.
 
