@@ -104,6 +104,11 @@ def _register_log(metrics: Metrics, node: Node) -> None:
         ("engine",),
     )
     metrics.gauge(
+        "coordinator_async_standby",
+        "Whether PostgreSQL has an asynchronous standby that the settings do not allow.",
+        lambda: float(node.cluster.has_unsafe_standby),
+    )
+    metrics.gauge(
         "coordinator_members_reached",
         "Reachable members, including this one.",
         lambda: 1 + len(node.cluster.reachable_members()),

@@ -24,6 +24,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import free_port
 from tests.deploy.faulty import SLOW_DISK, WRONG_MEMORY
 from tests.deploy.monitoring import CONNECTIONS_MAX, QUOTA_BYTES, START_SECONDS, Scene
+from tests.engines.postgres.servers import Pair, open_folder
 from tests.net.tls.authority import Authority
 from tests.support.waiting import block_until
 
@@ -296,6 +297,21 @@ def no_place_for_backups(scene: Scene) -> Iterator[GoOn]:
         yield nothing
 
 
+@contextmanager
+def added_standby(scene: Scene) -> Iterator[GoOn]:
+    """The PostgreSQL of a replica gets a read replica."""
+    with open_folder() as folder, ExitStack() as stack:
+        pair = Pair(folder, is_synchronous=False)
+        stack.callback(pair.stop)
+        pair.primary.make()
+        pair.primary.start()
+        scene.lone.wipe()
+        with lone_member(scene, "--engine=postgres", f"--postgres-url={pair.primary.url}"):
+            scene.portal.call(pair.add_standby)
+            yield nothing
+        scene.lone.wipe()
+
+
 # ---------------------------------------------------------------- members
 
 
@@ -410,6 +426,7 @@ DRILLS: Final = {
     "CoordinatorCertificateExpires": Drill(lambda scene: aged_files(scene, certificate_days=6)),
     "CoordinatorBackupOld": Drill(old_backup),
     "CoordinatorBackupFails": Drill(no_place_for_backups),
+    "CoordinatorAsyncStandby": Drill(added_standby),
     "CoordinatorStatesDiffer": Drill(wrong_memory),
     "CoordinatorSlowDisk": Drill(lambda scene: slow_disks(scene, 1, 0.6)),
     "CoordinatorSlowRequests": Drill(lambda scene: slow_disks(scene, 2, 1.6)),

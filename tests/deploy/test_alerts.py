@@ -118,6 +118,7 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorRevocationListOutdated": {
         series(EXPIRY, port="client", file="revocations"): "0x30"
     },
+    "CoordinatorAsyncStandby": {series("coordinator_async_standby"): "1x30"},
     "CoordinatorBackupFails": {series("coordinator_backup_failed"): "1x30"},
     "CoordinatorBackupOld": {series("coordinator_backup_age_seconds"): f"{3 * DAY}x30"},
     "CoordinatorNearLimit": {series("process_open_fds"): "90x30"},

@@ -104,6 +104,15 @@ class MemberFindings:
         if cause is not Cause.NO_LINK:  # A member that cannot send would blame healthy members.
             yield from self._lost(silent, has_leader=not leaderless_ms)
         yield from self._without_space()
+        if node.cluster.has_unsafe_standby:
+            yield ClusterFinding(
+                "async_standby",
+                WARNING,
+                "Commits do not wait for a standby of PostgreSQL. A failover can lose acknowledged "
+                "writes",
+                "Set synchronous_standby_names, and keep synchronous_commit above 'local'. If you "
+                "accept the loss or never promote a standby, set --postgres-allow-async-standbys.",
+            )
         for member, alarm in node.machine.alarms:
             if alarm == "CORRUPT":
                 yield ClusterFinding(

@@ -184,6 +184,10 @@ class EtcdLog:
             raise LogRewound(f"the log in etcd no longer has the batch at position {reached}")
         return Appended(position, is_new=False)
 
+    async def has_unsafe_standby(self) -> bool:
+        """Return False, because a commit waits for a majority."""
+        return False
+
     async def has_failed_over(self, timeline: int) -> bool:
         """Return False, because etcd has no timelines."""
         return False

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from coordinator.engines.shared.core.appending import AppendBatch
@@ -59,6 +60,10 @@ def require_cluster(cluster: int, expected: int) -> None:
         )
 
 
+STANDBYS_SECONDS: Final = 10.0
+"""How often a replica checks the standbys of the system that keeps the log."""
+
+
 class LogDriver:
     """Feeds the log's batches to the sequencer, and runs its requests against the log.
 
@@ -71,6 +76,7 @@ class LogDriver:
 
     Attributes:
         end: The last position of the log known to this replica.
+        has_unsafe_standby: The latest answer of `SharedLog.has_unsafe_standby`.
     """
 
     def __init__(
@@ -93,6 +99,7 @@ class LogDriver:
         self._last_batch_name = ""
         self._warnings = ThrottledWarnings()
         self.end = booted.order.place.position
+        self.has_unsafe_standby = False
 
     def start(self) -> None:
         """Start following the log."""
@@ -145,6 +152,7 @@ class LogDriver:
         retry = LogRetry(self._host.environment.random, on_failure=self._warnings.warn)
         if not self._booted.is_connected:
             require_cluster(await retry.call(self._log.open), self._booted.identity.cluster_id)
+        self._tasks.add(asyncio.create_task(self._guarded(self._watch_standbys), name="standbys"))
         while True:
             try:
                 async for batches in self._log.follow(self._order.follow_after):
@@ -160,6 +168,18 @@ class LogDriver:
             except LogUnreachable as error:
                 self._warnings.warn(error)
             await retry.wait()
+
+    async def _watch_standbys(self) -> None:
+        while True:
+            with suppress(LogError):  # The requests for the log report an outage.
+                is_unsafe = await self._log.has_unsafe_standby()
+                if is_unsafe and not self.has_unsafe_standby:
+                    _log.warning(
+                        "commits do not wait for a standby of the database, so a failover can lose "
+                        "acknowledged writes; coordctl doctor has the remedies"
+                    )
+                self.has_unsafe_standby = is_unsafe
+            await asyncio.sleep(STANDBYS_SECONDS)
 
     async def _guarded(self, work: Callable[..., Awaitable[None]], *args: LogRequest) -> None:
         """Run ``work``, and stop the replica if it raises."""

@@ -36,7 +36,8 @@ class ClusterFinding(Struct, array_like=True):
 
     Attributes:
         kind: For the cluster: ``no_leader``, ``not_serving``, ``slow_disk``, ``lacks_cpu``,
-            ``member_lost``, ``no_space``, ``corrupt``, ``client_flood`` or ``task_failed``.
+            ``member_lost``, ``no_space``, ``corrupt``, ``async_standby``, ``client_flood`` or
+            ``task_failed``.
             For applications: ``service_unavailable``, ``service_vanished``,
             ``instance_flapping``, ``election_vanished``, ``election_failing``, ``lock_stuck``,
             ``subscriber_stuck``, ``consumer_stalled``, ``backlog_growing``, ``backlog_filling``,

@@ -8,13 +8,18 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+import httpx
 import pytest
 
+from coordinator.engines.postgres.log import PostgresLog
+from coordinator.engines.shared.core.ports import LogRefused
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Compacted, NoSpace, OutcomeUnknown
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.engines.postgres.servers import Pair, put_back, take_no_changes
 from tests.releases.answers import ask
+from tests.support.ctl import Ctl
+from tests.support.waiting import block_until
 from tools.postgres import LocalPostgres
 
 MAY_LOSE = ("--postgres-allow-async-standbys", "--skip-recovery-wait")
@@ -176,5 +181,36 @@ async def test_readers_drop_what_a_failover_lost(folder: Path, tmp_path: Path) -
                 with pytest.raises(Compacted):
                     async with client.topics.subscribe("t", start="revision", position=lost):
                         pass
+    finally:
+        pair.stop()
+
+
+async def test_a_standby_that_is_added_later_is_reported_and_blocks_no_restart(
+    folder: Path, tmp_path: Path
+) -> None:
+    """A new log on that database is still refused."""
+    pair = Pair(folder, is_synchronous=False)
+    await asyncio.to_thread(pair.primary.make)
+    await asyncio.to_thread(pair.primary.start)
+    options = ["--engine=postgres", f"--postgres-url={pair.primary.url}"]
+
+    def is_reported() -> bool:
+        metrics = httpx.get(f"{replica.url}/metrics", trust_env=False).text
+        if "coordinator_async_standby 1" not in metrics:
+            return False
+        return "--postgres-allow-async-standbys" in Ctl(replica.url).ok("doctor")
+
+    try:
+        with CoordinatorProcess(tmp_path / "replica", options=options) as replica:
+            assert not await asyncio.to_thread(is_reported)
+            await pair.add_standby()
+            await asyncio.to_thread(block_until, "the report", is_reported)
+            await asyncio.to_thread(replica.stop)
+            await asyncio.to_thread(replica.start)
+            await asyncio.to_thread(block_until, "the report", is_reported)
+        log = PostgresLog(pair.primary.url, "another")
+        with pytest.raises(LogRefused, match="commits do not wait for a standby"):
+            await log.open()
+        await log.close()
     finally:
         pair.stop()

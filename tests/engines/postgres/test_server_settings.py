@@ -7,7 +7,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from coordinator.engines.postgres.server_settings import ServerSettings, refusals, warnings
+from coordinator.engines.postgres.server_settings import (
+    ServerSettings,
+    has_async_standby,
+    refusals,
+    warnings,
+)
 
 SOUND = ServerSettings(
     version=17,
@@ -29,7 +34,6 @@ def test_default_server_settings_are_accepted() -> None:
     [
         ({"version": 14}, "15 or newer"),
         ({"fsync": "off"}, "turn it on"),
-        ({"standbys": 1}, "--postgres-allow-async-standbys"),
         ({"isolation": "serializable"}, "default_transaction_isolation = 'read committed'"),
     ],
 )
@@ -39,11 +43,12 @@ def test_settings_that_break_a_guarantee_are_refused(change: dict[str, Any], rea
     assert reason in refusal
 
 
-def test_standbys_are_accepted_if_commits_wait_or_a_flag_says_so() -> None:
+def test_standbys_are_safe_if_commits_wait_for_one() -> None:
     """A second host counts as a standby, even while it is not connected."""
-    assert refusals(SOUND, hosts=2)
-    assert refusals(replace(SOUND, standbys=2, is_synchronous=True), hosts=3) == []
-    assert refusals(replace(SOUND, standbys=1), hosts=2, allow_async_standbys=True) == []
+    assert not has_async_standby(SOUND, hosts=1)
+    assert has_async_standby(SOUND, hosts=2)
+    assert has_async_standby(replace(SOUND, standbys=1), hosts=1)
+    assert not has_async_standby(replace(SOUND, standbys=2, is_synchronous=True), hosts=3)
 
 
 def test_torn_pages_are_reported() -> None:

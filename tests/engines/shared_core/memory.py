@@ -131,6 +131,10 @@ class MemoryLog:
 
     is_synchronous = False
 
+    async def has_unsafe_standby(self) -> bool:
+        """Return False, because it has no standby."""
+        return False
+
     async def has_failed_over(self, timeline: int) -> bool:
         """See `SharedLog.has_failed_over`."""
         return self.system.timeline > timeline

@@ -154,6 +154,9 @@ class SharedLog(Protocol):
     def is_synchronous(self) -> bool:
         """Whether a commit waits until a server that can take over has it."""
 
+    async def has_unsafe_standby(self) -> bool:
+        """Return whether a failover could now lose commits, and the operator has not allowed it."""
+
     async def has_failed_over(self, timeline: int) -> bool:
         """Return whether the log has moved on from a timeline; see `Appended.timeline`."""
 
