@@ -12,7 +12,7 @@ from coordinator.wire.raft import HardState, SnapshotMetadata
 from coordinator_sdk.errors import Conflict, Unavailable
 from coordinator_sdk.protocol.elections import ElectionCampaign
 from coordinator_sdk.protocol.groups import GroupJoin
-from coordinator_sdk.protocol.jobs import JobStart
+from coordinator_sdk.protocol.jobs import JobFinish, JobStart
 from coordinator_sdk.protocol.kv import Put, Txn
 from coordinator_sdk.protocol.locks import LockAcquire, LockTxn
 from coordinator_sdk.protocol.schedules import ScheduleJoin, ScheduleSet
@@ -119,3 +119,21 @@ def test_a_backup_without_sessions_waits_for_the_default_ttl():
     assert recovery_wait.duration_ms(member.machine) == 0
     restore(member)
     assert recovery_wait.duration_ms(member.machine) == 1000 * DEFAULT_TTL
+
+
+@pytest.mark.parametrize("error", [None, "it failed"])
+@pytest.mark.parametrize("format", [10, 11])
+def test_only_a_job_that_is_done_does_not_wait(format, error):
+    member = SteppedMember()
+    member.open_session(1)
+    token = member.execute(JobStart("default", "job", 1, "a")).token
+    member.execute(JobFinish("default", "job", 1, "a", token, outcome=b"7", error=error))
+    restore(member)
+    member.open_session(SESSION)
+    member.machine.format = format  # As after a failover during a rolling upgrade.
+    start = JobStart("default", "job", SESSION, "b")
+    if error or format == 10:
+        assert isinstance(member.refusal(start), Unavailable)
+    else:
+        answer = member.execute(start)
+        assert (answer.token, answer.job.last.outcome) == (0, b"7")
