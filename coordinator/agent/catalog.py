@@ -1,7 +1,7 @@
 """The agent's copy of all instances, and the index of each service's last change.
 
-An index is the revision of the change. Where that would not grow, as after the cluster was emptied,
-it is one more than the last index, because clients block on it.
+An index follows from the revision of the change. Where that would not grow, as after the cluster
+was emptied, it is one more than the last index, because clients block on it.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import logging
 from collections import Counter
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from coordinator.agent.indexes import index_at
 from coordinator.agent.instances import NODE, node_address_of, node_of
 
 if TYPE_CHECKING:
@@ -141,9 +142,9 @@ class Catalog:
             del self._carried[key]
         self.cluster, self.revision, self.listed = cluster, revision, listed
         if is_first:
-            self._floor = max(revision, self.index + 1)
+            self._floor = max(index_at(revision), self.index + 1)
         if changed or is_first:
-            self._apply(changed, max(revision, self.index + 1))
+            self._apply(changed, max(index_at(revision), self.index + 1))
         self._notify(None)
 
     def update(self, change: ServiceChange) -> None:
@@ -156,7 +157,7 @@ class Catalog:
         for key in removed:
             self.listed.pop(key, None)
         self.revision, keys = change.revision, [*changed, *removed]
-        self._apply(keys, max(change.revision, self.index + 1))
+        self._apply(keys, max(index_at(change.revision), self.index + 1))
         self._notify(keys)
 
     def _notify(self, keys: list[InstanceKey] | None) -> None:

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coordinator.agent.errors import Refusal, is_outage, refusal_of
+from coordinator.agent.indexes import index_at
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -74,7 +75,8 @@ class KeyCopy:
             return False
         # Only an existing single key says when it last changed: a deletion leaves no record.
         changed_at = revision if self.scope.is_prefix or not records else records[0].mod_revision
-        self.records, self.index, self._answer = records, max(changed_at, self.index + 1), None
+        self.records, self._answer = records, None
+        self.index = max(index_at(changed_at), self.index + 1)
         # The answer repeats each record, with its value in base64.
         sizes = (3 * (len(r.key) + len(r.value)) + _RECORD_OVERHEAD_BYTES for r in records)
         self.size = len(self.scope.key) + sum(sizes)

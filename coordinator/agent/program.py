@@ -19,6 +19,7 @@ from coordinator.agent.http.catalog_routes import CatalogRoutes
 from coordinator.agent.http.key_routes import KeyRoutes
 from coordinator.agent.http.rendering import Renderer
 from coordinator.agent.http.server import HttpServer, listen
+from coordinator.agent.indexes import INDEX_MAX, index_at
 from coordinator.agent.keys import Keys
 from coordinator.agent.publisher import Publisher
 from coordinator.agent.registry import Registry
@@ -159,7 +160,8 @@ class _Agent:
         self._registry.load(trusts_statuses=self._store.downtime < self._settings.session_ttl)
         copy = self._store.read_catalog()
         if copy is not None and copy.namespace == self._settings.namespace:
-            self._catalog.index = max(copy.index, self._store.read_index()) + START_INDEX_STEP
+            index = max(copy.index, self._store.read_index()) + START_INDEX_STEP
+            self._catalog.index = index if index <= INDEX_MAX else index_at(index)  # From 0.15.
             self._catalog.replace(copy.cluster, copy.revision, copy.instances)
             self._saved_copy = copy.revision, copy.confirmed_at
             self._cluster.confirmed_at = copy.confirmed_at

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import re
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -287,3 +288,31 @@ async def test_a_consistent_query_opens_no_watch(server, client, monkeypatch):
         following.cancel()
         await asyncio.wait([following])
         await cluster.close()
+
+
+@pytest.mark.parametrize(
+    "path", ["catalog/services", "health/service/lua", "kv/lua", "kv/?recurse"]
+)
+def test_indexes_have_no_more_digits_than_lua_prints(agent, path):
+    """A query with a larger one, exact or rounded, would otherwise block for minutes, or fail."""
+    agent.register("lua")
+    agent.put("kv/lua", 1)
+    response = agent.http.get(path)
+    indexes = [response.headers["X-Consul-Index"], *re.findall(r'Index":(\d+)', response.text)]
+    assert [f"{int(index):.14g}" for index in indexes] == indexes
+    separator = "&" if "?" in path else "?"
+    for index in ("1799504144947123", "1.7995041449471e%2B15", "1.7995041449471e+15"):
+        assert agent.index(f"{path}{separator}index={index}") < 10**14
+
+
+async def test_cas_takes_the_index_of_a_key_or_its_revision(agent, client):
+    def put(index: int) -> bool:
+        return agent.http.put(f"kv/swapped?cas={index}", content=b"1").json()
+
+    assert put(0)
+    index = agent.get("kv/swapped")[0]["ModifyIndex"]
+    assert index == agent.index("kv/swapped")
+    assert [put(index), put(index)] == [True, False]
+    assert put((await client.kv.get("swapped")).mod_revision)
+    assert agent.http.delete(f"kv/swapped?cas={agent.index('kv/swapped')}").json()
+    assert await client.kv.get("swapped") is None

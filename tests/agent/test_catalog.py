@@ -91,3 +91,13 @@ async def test_the_index_grows_across_a_crash_although_the_saved_catalog_is_old(
     successor = await start()
     assert successor._catalog.revision == 1
     assert successor._catalog.index_of(topic_of("web")) > agent._catalog.index
+
+
+async def test_the_long_index_that_an_earlier_release_has_saved_is_shortened(start):
+    agent, revision = await start(), 1_799_504_144_947_123
+    agent._catalog.replace(7, revision, [instance("web", "0")])
+    agent._catalog.index = revision
+    await agent._save()
+    successor = await start()
+    assert successor._catalog.revision == revision
+    assert 0 < successor._catalog.index_of(topic_of("web")) < 10**14

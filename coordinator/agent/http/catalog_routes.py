@@ -76,7 +76,7 @@ class CatalogRoutes:
         self, query: Query, topic: Hashable, build: Callable[[], object], *options: Hashable
     ) -> Response:
         """Block if the caller is up to date, then answer; ``options`` select the answer."""
-        catalog, index, seconds = self.catalog, query.number("index"), query.wait_seconds
+        catalog, index, seconds = self.catalog, query.index, query.wait_seconds
         consistent, form = query.is_consistent, (query.scope["path"], *options)
         if consistent or not catalog.revision:
             await self.cluster.require_catalog(consistent=consistent)

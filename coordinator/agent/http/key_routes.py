@@ -14,6 +14,7 @@ from coordinator.agent.http.queries import (
     IndexedAnswer,
     json_answer,
 )
+from coordinator.agent.indexes import index_at
 from coordinator.agent.keys import Scope
 from coordinator_sdk import ops
 from coordinator_sdk.protocol.kv import RangeResult
@@ -51,7 +52,7 @@ class KeyRoutes:
     async def _get(self, query: Query) -> Response:
         is_prefix = query.has("keys") or query.has("recurse")
         scope = Scope(_key(query, is_prefix), is_prefix, query.has("keys"))
-        index, seconds, consistent = query.number("index"), query.wait_seconds, query.is_consistent
+        index, seconds, consistent = query.index, query.wait_seconds, query.is_consistent
         accepts_copy = bool(index or query.has("stale")) and not consistent
         with self._keys.using(scope) as copy:
             is_current = await self._update(copy, accepts_copy, consistent)
@@ -87,7 +88,8 @@ class KeyRoutes:
         if not query.has("cas"):
             await kv.put(key, value)
             return json_answer(True)
-        result = await kv.txn([ops.mod_revision(key) == _cas(query)], [ops.put(key, value)])
+        unchanged = ops.mod_revision(key) == await self._revision_for_cas(query, key)
+        result = await kv.txn([unchanged], [ops.put(key, value)])
         return json_answer(result.succeeded)
 
     async def _delete(self, query: Query) -> Response:
@@ -98,11 +100,17 @@ class KeyRoutes:
             return json_answer(True)
         if is_prefix:
             raise Refusal("cas: cannot be combined with recurse")
-        unchanged = ops.mod_revision(key) == _cas(query)
+        unchanged = ops.mod_revision(key) == await self._revision_for_cas(query, key)
         result = await kv.txn([unchanged], [ops.delete(key)], [ops.get(key)])
         read = result.responses[0]
         # Deleting a key that does not exist succeeds, whatever the index.
         return json_answer(result.succeeded or (isinstance(read, RangeResult) and not read.kvs))
+
+    async def _revision_for_cas(self, query: Query, key: str) -> int:
+        """Return the revision that a key must have for a conditional write."""
+        index = _cas(query)
+        record = await self._cluster.client.kv.get(key) if index else None
+        return record.mod_revision if record and index_at(record.mod_revision) == index else index
 
 
 def _key(query: Query, is_prefix: bool) -> str:
@@ -134,6 +142,6 @@ def _entry(record: KeyValue) -> dict[str, object]:
         "Value": record.value or None,  # Bytes are encoded in base64.
         "Flags": 0,
         "LockIndex": 0,
-        "CreateIndex": record.create_revision,
-        "ModifyIndex": record.mod_revision,
+        "CreateIndex": index_at(record.create_revision),
+        "ModifyIndex": index_at(record.mod_revision),
     }

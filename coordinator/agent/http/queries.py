@@ -13,6 +13,7 @@ from starlette.responses import Response
 
 from coordinator.agent.errors import Refusal
 from coordinator.agent.fields import parse_duration
+from coordinator.agent.indexes import INDEX_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -24,6 +25,8 @@ UNKNOWN_INDEX_SECONDS: Final = 0.5
 
 It is not 0, or a caller that never lowers its index would spin.
 """
+OVERSIZED_INDEX_SECONDS: Final = 0.05
+"""The same for an index that no agent issues any more, and that its caller must reset at once."""
 BODY_SECONDS: Final = 10.0
 JSON_BYTES_MAX: Final = 65_536
 READ_PARAMETERS: Final = ("index", "wait", "stale", "consistent", "cached")
@@ -63,9 +66,17 @@ class Query(Request):
         return self.has("consistent")
 
     @property
+    def index(self) -> int:
+        """The index to block on; above `INDEX_MAX` if Lua has rounded it."""
+        is_rounded = re.fullmatch(r"[1-9](\.[0-9]{1,16})?e[+ ]1[4-9]", self.text("index"))
+        return INDEX_MAX + 1 if is_rounded else self.number("index")
+
+    @property
     def wait_seconds(self) -> float:
         """How long it may block, with jitter so that queries do not keep returning together."""
         seconds = parse_duration(self.text("wait") or "0", "wait") or DEFAULT_WAIT_SECONDS
+        if self.index > INDEX_MAX:
+            return OVERSIZED_INDEX_SECONDS
         return min(seconds, WAIT_SECONDS_MAX) * (1 + random.random() / 16)
 
     async def caller_left(self) -> None:

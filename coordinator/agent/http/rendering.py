@@ -6,6 +6,7 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from coordinator.agent.definitions import RESERVED_META, SEVERITY
+from coordinator.agent.indexes import index_at
 from coordinator.agent.instances import (
     NODE,
     id_of,
@@ -29,7 +30,7 @@ Json = dict[str, Any]
 
 
 def _indexes(revision: int) -> Json:
-    return {"CreateIndex": revision, "ModifyIndex": revision}
+    return {"CreateIndex": index_at(revision), "ModifyIndex": index_at(revision)}
 
 
 def _tagged(addresses: dict[str, TaggedAddress]) -> Json:
