@@ -8,7 +8,7 @@ publish or with a write of the topic's record.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model
@@ -48,9 +48,11 @@ class TopicSearch:
         self._found: set[str] = set()
         self._cost = 0
 
-    def every(self) -> Names:
-        """Yield all topics."""
-        return self._in_topic_records(0)
+    def every(self, also: Iterable[str] = ()) -> Names:
+        """Yield all topics, and then those of ``also`` that do not exist."""
+        yield from self._in_topic_records(0)
+        for topic in also:
+            yield from self._offer(topic)
 
     def changed(self, since: int, until: int, also: list[str]) -> Names:
         """Yield ``also``, and at least the topics that changed after ``since``, up to ``until``."""

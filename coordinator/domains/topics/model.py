@@ -319,6 +319,12 @@ def write_topic(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord)
     store_record(txn, topic_key(namespace, topic), encode_topic(record))
 
 
+def read_floor(records: Records, namespace: str) -> int:
+    """Return the sequence above which the new topics of a namespace begin."""
+    floor = records.get(floor_key(namespace)) or records.get(removed_floor_key(namespace))
+    return 0 if floor is None else decode_floor(floor.value)
+
+
 def raise_floor(txn: DomainTxn, key: bytes, used: int) -> None:
     """Raise the floor with this key to a sequence, unless it is as high already."""
     floor = txn.get(key)

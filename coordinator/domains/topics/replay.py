@@ -347,6 +347,8 @@ class Replay:
             record = model.read_topic(records, self._namespace, topic)
             if record is not None:
                 self._open_cursor(records, topic, record, items)
+            elif topic in self._unchecked and not model.is_wildcard(topic):
+                self._check_absent(records, topic, items)
         self._topic_count = len(self._heap)
         self.is_preparing = False
         return True
@@ -359,7 +361,7 @@ class Replay:
         self._topic_count = records.count(*model.topics(self._namespace, self._pattern))
         since = self.revision or (self._after if self._start == REVISION else 0)
         if not since or self._topic_count <= FEW_TOPICS_MAX:
-            return self._search().every()
+            return self._search().every(also=list(self._unchecked))
         self.skipped_to = since
         return self._search().changed(since, self._horizon, also=list(self._unchecked))
 
@@ -502,6 +504,13 @@ class Replay:
         if position <= last:
             return position, None
         return last, TopicGap(topic, last + 1, position)
+
+    def _check_absent(self, records: PublishedRecords, topic: str, items: list[Item]) -> None:
+        """Report a position that would skip the first messages of a topic that does not exist."""
+        floor = model.read_floor(records, self._namespace)
+        if (position := self.positions.get(topic, 0)) > floor:
+            items.append(TopicGap(topic, floor + 1, position))
+            self.positions[topic] = floor
 
     # ------------------------------------------------------------ the messages of a round
 
