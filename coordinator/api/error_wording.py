@@ -9,8 +9,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from coordinator_sdk.protocol.auth import PERMISSION_DENIED
+
 if TYPE_CHECKING:
     from coordinator_sdk.errors import CoordinatorError
+
+DENIED = "permission denied"
+"""How a denial begins, except in the etcd API."""
 
 WORDING = {
     # Locks, semaphores and elections.
@@ -186,6 +191,15 @@ WORDING = {
         "the outcome of an earlier attempt is available only to the user who sent it"
     ),
     # Users, namespaces and quotas.
+    "domain.name: must not contain `>`; a final `*` matches any suffix": (
+        "`>` is only allowed as the last token of a permission's name, as in `orders.>`"
+    ),
+    "domain.name: `{user}` must come last or be followed by a dot, as in `users.{user}.*`": (
+        "`{{user}}` must end a permission's name or be followed by a dot, as in `users.{{user}}.*`"
+    ),
+    "domain.namespace: `{user}` is only allowed in the name": (
+        "`{{user}}` is only allowed in a permission's name, and not in its namespace"
+    ),
     "authentication is enabled already": "authentication is already enabled",
     "at most {} users": "the limit of {} users is reached; delete one first",
     "at most {} roles": "the limit of {} roles is reached; delete one first",
@@ -252,4 +266,7 @@ def current_wording(message: str) -> str:
 def for_client(error: CoordinatorError) -> CoordinatorError:
     """Return an error in its current wording, with the same code and details."""
     message = current_wording(error.message)
+    # A denial without a reason keeps etcd's text, by which clients recognize a revoked secret.
+    if message.startswith(f"{PERMISSION_DENIED}: "):
+        message = message.replace(PERMISSION_DENIED, DENIED, 1)
     return error if message is error.message else type(error)(message, **error.details)

@@ -50,7 +50,9 @@ def send(
     """
     with os_errors():
         extensions = {"timeout": httpx.Timeout(timeout).as_dict()}
-        response = pool.handle_request(httpx.Request(method, url, extensions=extensions, **parts))
+        request = httpx.Request(method, url, extensions=extensions, **parts)
+        request.headers["Accept-Encoding"] = "identity"  # Otherwise a server may use any.
+        response = pool.handle_request(request)
         body, deadline = bytearray(), time.monotonic() + timeout
         for chunk in response.iter_raw():
             body += chunk

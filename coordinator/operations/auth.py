@@ -150,6 +150,7 @@ def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
         ),
         auth.RoleGrant: Change(
             _check_permission,
+            admit=_accept_topic_pattern,
             route=Route(
                 "POST /roles/{role}/grant",
                 "Grant a permission to a role",
@@ -159,6 +160,7 @@ def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
         ),
         auth.RoleRevoke: Change(
             _check_permission,
+            admit=_accept_topic_pattern,
             route=Route(
                 "POST /roles/{role}/revoke",
                 "Revoke a permission from a role",
@@ -315,7 +317,21 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
         check_action(op.domain.action)
         for field in ("namespace", "name"):
             if "*" in getattr(op.domain, field)[:-1]:
-                raise invalid(f"domain.{field}", "`*` is only allowed at the end")
+                rule = f"`*` is only allowed at the end of a permission's {field}"
+                raise InvalidRequest(rule, field=f"domain.{field}")
+
+
+def _accept_topic_pattern(
+    connection: Connection, id: int, op: auth.RoleGrant | auth.RoleRevoke
+) -> None:
+    """Replace the final ``>`` of a topic's pattern by ``*``, which a permission has for that."""
+    given = op.domain
+    if given is None or not given.action.startswith("topic:") or given.name.split(".")[-1] != ">":
+        return
+    # Earlier releases stored it as it is, and such a permission must remain revocable.
+    role = connection.node.machine.auth.roles.get(op.role)
+    if type(op) is auth.RoleGrant or role is None or given not in role.domains:
+        op.domain = auth.DomainPermission(given.action, given.namespace, f"{given.name[:-1]}*")
 
 
 # ---------------------------------------------------------------- reading

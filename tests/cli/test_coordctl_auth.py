@@ -152,7 +152,7 @@ def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) 
     assert held == (0, "held\n", "")
     refused = run_at(guarded.url, *worker, "lock", "other", "--", "echo", "held")
     needs = "needs lock:acquire on 'other' in namespace 'default'"
-    assert refused == (1, "", f"Error: etcdserver: permission denied: {needs}\n")
+    assert refused == (1, "", f"Error: permission denied: {needs}\n")
     gone = run("role", "revoke-permission", "jobs", "lock:acquire", "default", "jobs/*")
     assert gone[1] == ("Permission lock:acquire on jobs/* in default is revoked from role jobs\n")
     assert run_at(guarded.url, *worker, "lock", "jobs/a", "--", "echo")[0] == 1

@@ -30,6 +30,7 @@ class Issuer:
         redirect: The URL to which it redirects such requests; empty for none.
         answers: Requests wait while this is not set.
         received: The header ``Authorization`` of each request.
+        encodings: The header ``Accept-Encoding`` of each request.
         url: The URL of its keys.
     """
 
@@ -39,12 +40,14 @@ class Issuer:
         self.answers = threading.Event()
         self.answers.set()
         self.received: list[str] = []
+        self.encodings: list[str] = []
         issuer = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 sent = self.headers.get("authorization", "")
                 issuer.received.append(sent)
+                issuer.encodings.append(self.headers.get("accept-encoding", ""))
                 issuer.answers.wait(PATIENCE_SECONDS)
                 status, body = 200, issuer.key_set()
                 if issuer.bearer and sent != f"Bearer {issuer.bearer}":

@@ -9,6 +9,7 @@ import msgspec
 from fastapi import Response
 from pydantic import BaseModel
 
+from coordinator.api.error_wording import for_client
 from coordinator.api.http.credentials import CHALLENGE
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def error_facts(error: CoordinatorError) -> dict[str, Any]:
     """Convert an error to the plain values that `ErrorFacts` describes."""
     return {
         "code": error.code,
-        "message": error.message,
+        "message": for_client(error).message,
         "details": error.details,
         "retryable": error.retryable,
     }

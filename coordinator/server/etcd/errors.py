@@ -6,6 +6,7 @@ text; any other error gets the code of its class.
 
 from __future__ import annotations
 
+from coordinator.api.error_wording import DENIED
 from coordinator.net.grpc.codes import Code
 from coordinator.wire import etcd_texts as texts
 from coordinator_sdk import errors
@@ -151,7 +152,7 @@ def _status_of(error: BaseException) -> StatusError:
     if isinstance(error, errors.NoSpace) and error.details.get("limit") in ("namespace", "prefix"):
         # etcd's text would tell operators and their tools that the whole cluster is full.
         return StatusError(Code.RESOURCE_EXHAUSTED, error.message)
-    if error.message.startswith(auth.PERMISSION_DENIED):
+    if error.message.startswith((auth.PERMISSION_DENIED, f"{DENIED}: ")):
         return etcd_error(auth.PERMISSION_DENIED)  # Without the name of the permission.
     code_of_text = _CODE_OF_TEXT.get(error.message)
     if code_of_text is not None:

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import logging
+import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +23,7 @@ from coordinator.config import ConfigError, resolve
 from coordinator.state.permissions.store import AuthStore
 from tests.support.certificates import Authority
 from tests.support.issuer import ORDERS, Issuer, issuers_file, issuing, project
-from tests.support.waiting import until
+from tests.support.waiting import PATIENCE_SECONDS, until
 
 NOW = 1_700_000_000
 
@@ -228,3 +231,31 @@ async def test_an_unverified_address_names_no_user(
     else:
         with pytest.raises(CredentialRefused, match="unverified"):
             await member.user(east, **claims)
+
+
+@pytest.mark.medium
+def test_keys_are_requested_without_compression(east: Issuer) -> None:
+    assert fetch_key_set(east.url)
+    assert east.encodings == ["identity"]
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("password", ["a#b/c?d@e", "a%23b%2Fc%3Fd%40e"])
+def test_a_proxy_gets_its_password_and_is_named_in_the_error(
+    monkeypatch: pytest.MonkeyPatch, password: str
+) -> None:
+    def refuse() -> bytes:
+        with proxy.accept()[0] as connection:
+            return connection.recv(65_536)
+
+    with socket.create_server(("127.0.0.1", 0)) as proxy, ThreadPoolExecutor(1) as pool:
+        proxy.settimeout(PATIENCE_SECONDS)
+        request = pool.submit(refuse)
+        monkeypatch.setenv(
+            "https_proxy", f"http://me:{password}@127.0.0.1:{proxy.getsockname()[1]}"
+        )
+        monkeypatch.setenv("no_proxy", "")
+        with pytest.raises(InvalidKey, match="through the http:// proxy") as failure:
+            fetch_key_set("https://issuer.invalid/keys")
+    assert base64.b64encode(b"me:a#b/c?d@e") in request.result()
+    assert password not in str(failure.value)

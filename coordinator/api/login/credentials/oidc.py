@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 import urllib.request
 from pathlib import Path
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import msgspec
 
@@ -92,15 +93,19 @@ def fetch_key_set(url: str, token_file: str = "", ca_file: str = "") -> dict[str
         context = dialling_context(ca_file or None)
     except (OSError, ValueError) as error:
         raise InvalidKey(f"ca-file {ca_file}: {_describe(error)}") from None
+    proxy = _proxy(url)
+    failure = "the keys could not be fetched"
+    if proxy:
+        failure += f" through the {proxy.partition(':')[0]}:// proxy in HTTPS_PROXY"
     try:
-        with http_client.os_errors(), http_client.connections(context, _proxy(url)) as pool:
+        with http_client.os_errors(), http_client.connections(context, proxy) as pool:
             status, data = http_client.send(
                 pool, "GET", url, FETCH_SECONDS, SET_BYTES_MAX, headers=headers
             )
     except (OSError, ValueError, ImportError) as error:  # A SOCKS proxy needs another package.
-        raise InvalidKey(f"the keys could not be fetched: {_describe(error)}") from None
+        raise InvalidKey(f"{failure}: {_describe(error)}") from None
     if status // 100 != 2:
-        raise InvalidKey(f"the keys could not be fetched: HTTP status {status}")
+        raise InvalidKey(f"{failure}: HTTP status {status}")
     return read_key_set(data)
 
 
@@ -109,7 +114,9 @@ def _proxy(url: str) -> str | None:
     parts, proxy = urlsplit(url), urllib.request.getproxies().get("https")
     if not proxy or parts.scheme != "https" or urllib.request.proxy_bypass(parts.netloc):
         return None
-    return proxy if "://" in proxy else f"http://{proxy}"
+    scheme, rest = proxy.split("://", 1) if re.match(r"\w+://", proxy) else ("http", proxy)
+    login, at, host = rest.rpartition("@")  # A password often has an unescaped `#`, `/` or `?`.
+    return f"{scheme}://{quote(login, safe=':%')}{at}{host}"
 
 
 def _authorization(token_file: str) -> dict[str, str]:
