@@ -427,3 +427,27 @@ def test_a_variable_does_not_divert_new_data_from_the_files_directory(tmp_path: 
     image.mkdir()
     (image / "state.db").touch()
     assert resolve(flags, environment).data_dir == str(image)
+
+
+@pytest.mark.parametrize(
+    ("flag", "text"),
+    [
+        ("backup-interval", "3600"),
+        ("backup-interval", "1M"),
+        ("backup-retention", "6M"),
+        ("backup-retention", "1y6M"),
+        ("backup-retention", "6m"),
+        ("auto-compaction-retention", "1M"),
+    ],
+)
+def test_a_duration_that_could_be_misread_is_refused(flag: str, text: str) -> None:
+    with pytest.raises(ConfigError, match=f"--{flag}"):
+        resolve({flag: text}, {})
+
+
+def test_a_duration_with_one_meaning_is_accepted() -> None:
+    flags = {"backup-interval": "1H30M", "backup-retention": "14D", "election-timeout": "900MS"}
+    config = resolve(flags, {})
+    assert (config.backup_interval, config.backup_age_ms) == (90 * 60_000, 14 * 86_400_000)
+    assert config.election_timeout == 900
+    assert resolve({"backup-interval": "1m", "backup-retention": "6m"}, {}).backup_age_ms == 360_000

@@ -130,6 +130,9 @@ def _backup_problems(config: Config) -> Iterator[str]:
             "expected a number of backups such as 48, or an age such as 14d; at least one is kept"
         )
         yield problem("backup-retention", retention, rule)
+    elif re.fullmatch("[0-9]+m", retention) and config.backup_age_ms < interval:
+        rule = "m means minutes, so only one backup would be kept: write 1, or an age such as 180d"
+        yield problem("backup-retention", retention, rule)
 
 
 RANGES: Final = {

@@ -20,8 +20,21 @@ def duration_ms(text: str) -> int:
     """
     if re.fullmatch(r"[0-9]{1,15}", text):
         return int(text)
+    if re.match("[^hH]*M(?![sS])", text):
+        raise ValueError("M could mean minutes or months: write 6m or 180d")
     seconds = parse_seconds(text.lower())
     return max(round(seconds * 1000), 1) if seconds else 0
+
+
+def interval_ms(text: str) -> int:
+    """Parse a duration that is so long that a bare number would not be meant as milliseconds.
+
+    Raises:
+        ValueError: The text is invalid, or has no unit.
+    """
+    if text.isdigit():
+        raise ValueError("needs a unit, as in 90s, 30m or 1h")
+    return duration_ms(text)
 
 
 def size_bytes(text: str) -> int:
@@ -50,8 +63,10 @@ def with_unit(number: int, read: object) -> str:
     return str(number)
 
 
+_TIME_UNITS = {"h": HOUR_MS, "m": 60_000, "s": 1000, "ms": 1}
 _UNITS: dict[object, dict[str, int]] = {
-    duration_ms: {"h": HOUR_MS, "m": 60_000, "s": 1000, "ms": 1},
+    duration_ms: _TIME_UNITS,
+    interval_ms: _TIME_UNITS,
     size_bytes: {"GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10},
 }
 

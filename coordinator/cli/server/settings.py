@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.config import LOG_GROUP, PASSWORDS, resolve, setting_fields
-from coordinator.config.values import count, duration_ms, flag_text, size_bytes, with_unit
+from coordinator.config.values import (
+    count,
+    duration_ms,
+    flag_text,
+    interval_ms,
+    size_bytes,
+    with_unit,
+)
 
 if TYPE_CHECKING:
     import argparse
@@ -24,7 +31,12 @@ FIRST: Final = (
     "log-level",
 )
 """The most used flags; the others follow, in the groups of their settings."""
-KINDS_BY_READER: Final = {duration_ms: "DURATION", size_bytes: "SIZE", count: "N"}
+KINDS_BY_READER: Final = {
+    duration_ms: "DURATION",
+    interval_ms: "DURATION",
+    size_bytes: "SIZE",
+    count: "N",
+}
 KINDS_BY_ENDING: Final = {
     "-file": "FILE",
     "-dir": "DIR",
