@@ -25,6 +25,16 @@ BAD: tuple[tuple[str, str, Any, str], ...] = (
     ("POST", "/v1/locks/l/acquire", {"session": "5", "owner": "x" * 300}, "owner"),
     ("POST", "/v1/services/web/instances", {"session": "5", "port": 70_000}, "port"),
     ("PUT", "/v1/topics/a..b", {}, "topic"),
+    *(
+        ("POST", "/v1/services/web/instances", {"session": "5", "port": 80} | given, "address")
+        for given in ({}, {"address": "db:80"}, {"address": "http://db"})
+    ),
+    *(
+        ("GET", f"/v1/services/web/instances?version={version}", b"", "version")
+        for version in ("%5E1.2", "~1.2", "1.x", "1.*")
+    ),
+    ("PUT", "/v1/retention-rules/orders.%23", {}, "pattern"),
+    ("PUT", "/v1/consumers/billing", {"pattern": "orders/+/eu"}, "pattern"),
 )
 
 

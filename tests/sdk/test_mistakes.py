@@ -463,3 +463,10 @@ def test_pickling_a_client_advises_one_for_each_process() -> None:
     for value in (Client(), sync.Client(), sync.Client().locks):
         with pytest.raises(TypeError, match="in each process"):
             pickle.dumps(value)
+
+
+@pytest.mark.parametrize("argument", ["connect_timeout", "grace"])
+@pytest.mark.parametrize("kind", [Client, sync.Client])
+def test_a_client_refuses_none_for_a_duration_that_needs_a_limit(kind: Any, argument: str) -> None:
+    with pytest.raises(InvalidRequest, match=f"^{argument}: expected seconds"):
+        kind("http://127.0.0.1:1", **{argument: None})

@@ -48,7 +48,7 @@ from coordinator_sdk.protocol.services import (
     ServiceSetStatus,
     ServiceSnapshot,
     ServiceWatch,
-    is_wildcard,
+    check_address,
 )
 
 
@@ -56,13 +56,12 @@ def _admit_register(connection: Connection, id: int, request: ServiceRegister) -
     """Check the address, that the probe is allowed, and that the user may have one more instance.
 
     Raises:
-        InvalidRequest: The address is a wildcard, or the operator does not allow the probe.
+        InvalidRequest: Callers cannot use the address, or the operator does not allow the probe.
         Exhausted: The user's limit is reached.
     """
     # A running instance must be able to register again, whatever address it was admitted with.
-    if is_wildcard(request.address) and not request.renews:
-        rule = "is a wildcard; register the host name or IP address that callers connect to"
-        raise invalid("address", f"{request.address!r} {rule}")
+    if not request.renews:
+        check_address(request.address, request.port)
     if request.probe is not None:
         networks = networks_of(connection.node.config.probe_networks)
         is_name = bool(networks) and not is_ip(request.address)  # Resolved at each probe.

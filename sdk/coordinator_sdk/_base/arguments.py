@@ -119,7 +119,7 @@ def to_seconds(value: Duration | None, name: str) -> float | None:
     Raises:
         InvalidRequest: It is not a duration from 0 to ten years.
     """
-    return None if value is None else _bounded_seconds(value, name)
+    return None if value is None else bounded_seconds(value, name)
 
 
 def to_milliseconds(seconds: Duration, name: str) -> int:
@@ -128,7 +128,7 @@ def to_milliseconds(seconds: Duration, name: str) -> int:
     Raises:
         InvalidRequest: It is not a duration from 0 to ten years.
     """
-    seconds = _bounded_seconds(seconds, name)
+    seconds = bounded_seconds(seconds, name)
     return max(1, round(seconds * 1000)) if seconds else 0
 
 
@@ -137,7 +137,8 @@ def unchecked_seconds(value: Duration) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else value
 
 
-def _bounded_seconds(value: Duration, name: str) -> float:
+def bounded_seconds(value: Duration, name: str) -> float:
+    """Convert a duration from 0 to ten years to seconds, or raise `InvalidRequest`."""
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, _NUMBER):
         raise InvalidRequest(f"{name}: expected seconds or a timedelta, got {value!r}", field=name)
@@ -220,7 +221,7 @@ def check_ttl(ttl: Any) -> float:
     Raises:
         InvalidRequest: It is not.
     """
-    seconds = _bounded_seconds(ttl, "ttl")
+    seconds = bounded_seconds(ttl, "ttl")
     if seconds <= 0:
         raise InvalidRequest("ttl: must be more than 0 seconds", field="ttl")
     return seconds

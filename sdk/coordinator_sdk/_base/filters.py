@@ -40,8 +40,7 @@ def by_version(text: Any) -> Callable[[str], bool]:
         f"version: expected one version, or comparisons such as '>=1.2,<2', got {text!r}",
         field="version",
     )
-    # Package managers write ranges as `^1.2` or `1.*`, which would count as exact versions here.
-    if text and (not isinstance(text, str) or text[0] in "^~" or text.endswith(("*", ".x"))):
+    if text and not isinstance(text, str):
         raise error
     try:
         return version_filter(text)

@@ -44,12 +44,13 @@ class Distances:
     async def measure(self, endpoints: list[Endpoint]) -> None:
         """Measure the endpoints whose distance is in doubt, unless all are on one host."""
         self._seconds = {one: at for one, at in self._seconds.items() if one in endpoints}
+        self._measurements = Counter({one: self._measurements[one] for one in endpoints})
         if len({one.host for one in endpoints}) > 1:
             await asyncio.gather(*map(self._measure, filter(self._is_in_doubt, endpoints)))
 
     def _is_in_doubt(self, endpoint: Endpoint) -> bool:
-        may_be_nearer = self.is_far(endpoint) and self._measurements[endpoint] < MEASUREMENTS_MAX
-        return endpoint not in self._seconds or may_be_nearer
+        may_be_nearer = endpoint not in self._seconds or self.is_far(endpoint)
+        return may_be_nearer and self._measurements[endpoint] < MEASUREMENTS_MAX
 
     async def _measure(self, endpoint: Endpoint) -> None:
         samples: list[float] = []
@@ -59,12 +60,16 @@ class Distances:
                     samples.append(await round_trip(endpoint))
                     await asyncio.sleep(PAUSE_SECONDS)
         if samples:  # A long link, slow DNS or a busy event loop may leave time for only some.
-            self._seconds[endpoint] = min(*samples, self._seconds.get(endpoint, float("inf")))
             self._measurements[endpoint] += 1
+        if timed := [sample for sample in samples if sample]:
+            self._seconds[endpoint] = min(*timed, self._seconds.get(endpoint, float("inf")))
 
 
 async def round_trip(endpoint: Endpoint) -> float:
-    """Return the seconds of one TCP handshake; nothing is sent, so the member logs nothing."""
+    """Return the seconds of one TCP handshake; nothing is sent, so the member logs nothing.
+
+    The result is 0 if the kernel has not timed it, as when it had to repeat the handshake.
+    """
     if sys.platform != "linux":
         return 0.0
     with await connect(endpoint.host, endpoint.port) as connection:

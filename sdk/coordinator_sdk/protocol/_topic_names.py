@@ -27,6 +27,12 @@ def check_topic_name(field: str, name: str, wildcards: bool) -> None:
     Raises:
         InvalidRequest: It is malformed.
     """
+    if wildcards and {"#", "+"} & set(name.replace("/", ".").split(".")):
+        raise InvalidRequest(
+            f"{field}: {name!r} uses `#` or `+`, which are not wildcards: separate tokens by dots, "
+            "and use `*` for one token, or `>` for the rest",
+            field=field,
+        )
     tokens = name.split(".")
     if len(tokens) > TOKENS_MAX:
         raise InvalidRequest(

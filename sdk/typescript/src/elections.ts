@@ -73,8 +73,8 @@ export class Elections {
    */
   campaign<T>(name: string, callback: Callback<T>): Promise<T>;
   campaign<T>(name: string, options: CampaignOptions, callback: Callback<T>): Promise<T>;
-  async campaign<T>(name: string, second: CampaignOptions | Callback<T>, third?: Callback<T>): Promise<T> {
-    const [options, callback] = optionsAndCallback<CampaignOptions, Callback<T>>(second, third);
+  async campaign<T>(name: string, ...given: unknown[]): Promise<T> {
+    const [options, callback] = optionsAndCallback<CampaignOptions, Callback<T>>(given);
     checkOptions("elections.campaign", options, CAMPAIGN_OPTIONS);
     return this.#lead(await this.#win(name, options), callback);
   }
@@ -88,8 +88,8 @@ export class Elections {
    */
   run<T>(name: string, callback: Callback<T>): Promise<T>;
   run<T>(name: string, options: RunOptions, callback: Callback<T>): Promise<T>;
-  async run<T>(name: string, second: RunOptions | Callback<T>, third?: Callback<T>): Promise<T> {
-    const [options, callback] = optionsAndCallback<RunOptions, Callback<T>>(second, third);
+  async run<T>(name: string, ...given: unknown[]): Promise<T> {
+    const [options, callback] = optionsAndCallback<RunOptions, Callback<T>>(given);
     checkOptions("elections.run", options, CAMPAIGN_OPTIONS);
     const { signal, session, timeoutMs = Infinity } = options;
     checkDuration("timeoutMs", timeoutMs);

@@ -430,8 +430,9 @@ export async function guarded<T>(grant: Grant | undefined, write: (guard?: Guard
 }
 
 /** Split the arguments of a method whose options may be left out before its callback. */
-export function optionsAndCallback<O extends object, C>(second: O | C, third: C | undefined): [Partial<O>, C] {
-  const [options, callback] = typeof second === "function" ? [{}, second] : [second ?? {}, third];
+export function optionsAndCallback<O extends object, C>(given: unknown[]): [Partial<O>, C] {
+  const [options, callback, ...rest] = typeof given[0] === "function" ? [{}, ...given] : given;
   if (typeof callback !== "function") throw invalid("callback", "must be a function");
-  return [options as Partial<O>, callback as C];
+  if (rest.some((extra) => extra !== undefined)) throw invalid("options", "must come before the callback");
+  return [(options ?? {}) as Partial<O>, callback as C];
 }

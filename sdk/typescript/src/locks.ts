@@ -74,8 +74,8 @@ export class Locks {
   request<T>(name: string, callback: Callback<Lock, T>): Promise<T>;
   request<T>(name: string, options: WaitingLockOptions, callback: Callback<Lock, T>): Promise<T>;
   request<T>(name: string, options: LockOptions, callback: Callback<Lock | null, T>): Promise<T>;
-  async request<T>(name: string, second: LockOptions | Callback<Lock, T>, third?: Callback<Lock, T>): Promise<T> {
-    const [options, callback] = optionsAndCallback<LockOptions, Callback<Lock, T>>(second, third);
+  async request<T>(name: string, ...given: unknown[]): Promise<T> {
+    const [options, callback] = optionsAndCallback<LockOptions, Callback<Lock, T>>(given);
     checkOptions("locks.request", options, LOCK_OPTIONS);
     const { mode = "exclusive", ifAvailable, reason, timeLimitMs } = options;
     if (mode !== "exclusive" && mode !== "shared") throw invalid("mode", 'must be "exclusive" or "shared"');

@@ -138,3 +138,13 @@ test("COORDINATOR_NAMESPACE selects the namespace, unless the program does", asy
     delete process.env.COORDINATOR_NAMESPACE;
   }
 });
+
+test("options after the callback are refused", async (t) => {
+  const [{ locks, elections }, name] = [await open(t), unique()];
+  const refusal = { code: "invalid_request", details: { field: "options" } };
+  for (const method of [locks.request, elections.campaign, elections.run] as any[]) {
+    await assert.rejects(method(name, assert.fail, { ttlMs: 5000 }), refusal);
+    await assert.rejects(method(name, {}, assert.fail, { ttlMs: 5000 }), refusal);
+    assert.equal(await method(name, () => 1, undefined), 1);
+  }
+});

@@ -273,6 +273,7 @@ async def test_every_operation_has_its_route(small):
         body = {
             "session": f"{1:016x}",
             "instance": "a",
+            "address": "10.0.0.5",
             "port": 80,
             "tags": ["blue"],
             "metadata": {"k": "v"},

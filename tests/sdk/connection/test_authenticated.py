@@ -461,3 +461,44 @@ async def test_a_worker_without_a_session_does_not_define_its_schedule_again(
         assert (await root.schedules.get("stale")).every == "@weekly"
     finally:
         await stale.close()
+
+
+async def test_a_schedule_is_ready_once_its_permission_is_granted(
+    server: CoordinatorProcess, root: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_run = asyncio.Event()
+
+    async def report() -> None:
+        has_run.set()
+
+    monkeypatch.setattr("coordinator_sdk.schedules.RETRY_DENIED_SECONDS", 0.01)
+    await root.auth.add_user("late", SECRET)
+    await root.auth.add_role("late")
+    await root.auth.grant_role("late", "late")
+    await root.auth.allow("late", "session:open")
+    async with Client(server.url, auth=Password("late", SECRET)) as late:
+        late.schedules.every("1s", "late")(report)
+        with pytest.raises(PermissionDenied, match="^permission denied: needs schedule:serve"):
+            await late.schedules.ready()
+        await root.auth.allow("late", "schedule:serve")
+        await has_run.wait()
+        await late.schedules.ready()
+
+
+@pytest.mark.parametrize("action", ["topic:read", "topic:subscribe"])
+async def test_a_permission_may_be_written_like_a_pattern(
+    server: CoordinatorProcess, root: Client, action: str
+) -> None:
+    name = action.replace(":", "-")
+    await root.auth.add_user(name, SECRET)
+    await root.auth.add_role(name)
+    await root.auth.grant_role(name, name)
+    await root.auth.allow(name, action, name="kpi.>")
+    await root.topics.publish("kpi.eu.sales", "1")
+    async with Client(server.url, auth=Password(name, SECRET)) as reader:
+        assert await reader.topics.read("kpi.eu.sales")
+        with pytest.raises(PermissionDenied):
+            await reader.topics.read("kpis")
+        await root.auth.disallow(name, action, name="kpi.>")
+        with pytest.raises(PermissionDenied):
+            await reader.topics.read("kpi.eu.sales")

@@ -187,3 +187,24 @@ def test_each_client_finds_its_zone_on_a_real_network(members_in_zones: list[Any
         await close(clients)
 
     asyncio.run(scene())
+
+
+async def test_a_handshake_that_was_not_timed_makes_no_member_near(monkeypatch):
+    """Linux reports 0 for a handshake that it had to repeat."""
+    near, far, untimed = (parse_endpoint(f"http://{name}:2379") for name in "abc")
+    samples = {
+        near: iter([0.0001] * 99),
+        far: iter([0, *[FAR_SECONDS] * 99]),
+        untimed: iter([0] * 99),
+    }
+
+    async def round_trip(endpoint: Any) -> float:
+        return next(samples[endpoint])
+
+    monkeypatch.setattr(distances, "round_trip", round_trip)
+    monkeypatch.setattr(distances, "PAUSE_SECONDS", 0)
+    known = distances.Distances()
+    for _ in range(2 * distances.MEASUREMENTS_MAX):
+        await known.measure([near, far, untimed])
+    assert [known.is_far(each) for each in samples] == [False, True, False]
+    assert len(list(samples[untimed])) == 99 - distances.MEASUREMENTS_MAX * distances.SAMPLES

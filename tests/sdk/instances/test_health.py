@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import subprocess
 import threading
 from typing import Any
 
@@ -237,3 +238,21 @@ async def test_an_unhealthy_process_neither_queues_nor_campaigns(
     database.trouble = None
     term = await campaign
     await term.resign()
+
+
+@pytest.mark.parametrize("status", [0, 3])
+async def test_a_finished_process_is_judged_by_its_exit_status(status: int) -> None:
+    command = ["sh", "-c", f"exit {status}"]
+
+    def waited_for() -> subprocess.Popen[bytes]:
+        with subprocess.Popen(command) as process:
+            return process
+
+    async def awaited() -> asyncio.subprocess.Process:
+        process = await asyncio.create_subprocess_exec(*command)
+        await process.wait()
+        return process
+
+    reason = f"its command exited with status {status}" if status else ""
+    for check in (lambda: subprocess.run(command, check=False), waited_for, awaited):
+        assert await HealthCheck(check, LATE, 1).run() == reason

@@ -191,7 +191,7 @@ async def test_an_answer_is_encoded_once_for_each_state_of_the_service(
 
     monkeypatch.setattr(list_reads, "to_json", noting)
     target = "/v1/services/moving/instances"
-    instance = PERMANENT | {"instance": "a", "port": 1}
+    instance = PERMANENT | {"instance": "a", "address": "10.0.0.5", "port": 1}
     changes: list[tuple[str, str, Any, list[int]]] = [
         ("POST", target, instance, [1]),
         ("POST", target, instance | {"port": 2}, [2]),

@@ -63,7 +63,8 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         ),
     ),
     RetentionRuleDelete: Change(
-        check_pattern, route=Route("DELETE /retention-rules/{pattern}", "Delete a retention rule")
+        # The pattern is not checked, so that a rule which an earlier release accepted can go.
+        route=Route("DELETE /retention-rules/{pattern}", "Delete a retention rule")
     ),
     RetentionRuleList: Query(
         _list, route=Route("GET /retention-rules", "List retention rules in order of precedence")
