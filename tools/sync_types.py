@@ -52,6 +52,11 @@ IDENTIFIER = re.compile(r"(?<![\w.'\"])[A-Za-z_]\w*")
 """A name in a signature, unless it follows a dot or begins a string."""
 ATTRIBUTE_ENTRY = re.compile(r"^    (\w+): (.*(?:\n {8}.*)*)", re.MULTILINE)
 """One ``name: text`` of a docstring's "Attributes" section, with its continuation lines."""
+ONLY_FOR_TASKS = re.compile("asynchronous|cancell?ed", re.IGNORECASE)
+"""Words that reveal a docstring which describes only the asynchronous client."""
+TRUE_FOR_THREADS = re.compile(
+    "cannot be cancelled|task is canceled|published or cancelled|an asynchronous one in"
+)
 
 
 def render() -> str:
@@ -290,6 +295,8 @@ def docstring(text: str | None) -> str:
     if not text:
         return "..."
     text = inspect.cleandoc(text)
+    if word := ONLY_FOR_TASKS.search(TRUE_FOR_THREADS.sub("", " ".join(text.split()))):
+        raise ValueError(f"{word[0]!r} is not true of threads; write this text by hand:\n{text}")
     prefix = "r" if "\\" in text else ""
     end = "\n" if "\n" in text else ""
     return f'{prefix}"""{text}{end}"""'

@@ -63,7 +63,6 @@ class Question(EnteredWrapper[_signals.Question]):
 class Questions(SyncStream[Question]):
     """See `coordinator_sdk.signals.Questions`."""
 
-    @documented_like(_signals.Questions.handle)
     def handle(
         self,
         function: Callable[[Question], Bytes | None],
@@ -71,7 +70,19 @@ class Questions(SyncStream[Question]):
         workers: int = 1,
         time_limit: Duration | None = None,
     ) -> None:
-        """See the asynchronous method."""
+        """Answer each request with the result of a function, in a thread, until the server stops.
+
+        If the function raises, the error is logged, the requester gets `AnswerFailed` with its
+        text, and the next request is handled.
+
+        Args:
+            function: An ordinary function that takes a `Question` and returns the answer.
+            workers: Number of requests handled concurrently.
+            time_limit: Seconds after which a request has failed; its thread keeps running.
+
+        Raises:
+            InvalidRequest: The function is defined with ``async def``.
+        """
         check_workers(workers)
         check_handler(function, is_async=False)
         limit = None if time_limit is None else check_seconds(time_limit, "time_limit")

@@ -472,15 +472,15 @@ async def test_a_schedule_is_ready_once_its_permission_is_granted(
         has_run.set()
 
     monkeypatch.setattr("coordinator_sdk.schedules.RETRY_DENIED_SECONDS", 0.01)
-    await root.auth.add_user("late", SECRET)
-    await root.auth.add_role("late")
-    await root.auth.grant_role("late", "late")
-    await root.auth.allow("late", "session:open")
-    async with Client(server.url, auth=Password("late", SECRET)) as late:
-        late.schedules.every("1s", "late")(report)
+    await root.auth.add_user("awaiting", SECRET)
+    await root.auth.add_role("awaiting")
+    await root.auth.grant_role("awaiting", "awaiting")
+    await root.auth.allow("awaiting", "session:open")
+    async with Client(server.url, auth=Password("awaiting", SECRET)) as late:
+        late.schedules.every("1s", "awaiting")(report)
         with pytest.raises(PermissionDenied, match="^permission denied: needs schedule:serve"):
             await late.schedules.ready()
-        await root.auth.allow("late", "schedule:serve")
+        await root.auth.allow("awaiting", "schedule:serve")
         await has_run.wait()
         await late.schedules.ready()
 

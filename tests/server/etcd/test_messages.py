@@ -245,3 +245,10 @@ def test_the_stray_fields_of_real_clients_are_accepted() -> None:
     """Net::Etcd serializes its own attributes, and a null says nothing."""
     text = b'{"key":"YQ==","retry_auth":0,"php-etcd-client":1,"retry":null}'
     assert message_json.from_json(Put, text) == Put(key=b"a")
+
+
+def test_a_revision_that_lua_has_rounded_is_refused_with_the_remedy() -> None:
+    with pytest.raises(StatusError, match="has rounded a revision .* send it as a string"):
+        message_json.from_json(Range, b'{"key":"YQ==","revision":1.799504144947e+15}')
+    exact = message_json.from_json(Range, b'{"key":"YQ==","revision":"1799504144947012"}')
+    assert exact.revision == 1_799_504_144_947_012
