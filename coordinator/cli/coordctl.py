@@ -14,6 +14,7 @@ import os
 import signal
 import sys
 import traceback
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
@@ -42,10 +43,11 @@ from coordinator.cli.global_flags import context_of
 from coordinator.cli.keys import kv, lease, txn, watch
 from coordinator.storage.errors import StorageError
 from coordinator_sdk import CoordinatorError
+from coordinator_sdk.client import namespace_of
 from coordinator_sdk.protocol.cluster import PROTOCOL_VERSION
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
     from types import ModuleType
 
 PROGRAM = "coordctl"
@@ -127,7 +129,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         context = context_of(parsed)
         ignored_flags.refuse(context)
         context.prepare()
-        return asyncio.run(_perform(context)) or 0
+        with _passing_on(context.namespace):
+            return asyncio.run(_perform(context)) or 0
     except CommandError as error:
         if context and isinstance(error, UsageError):
             usage_line = context.flags.usage_line
@@ -142,6 +145,23 @@ def main(argv: Sequence[str] | None = None) -> int:
         return _exit_by_signal(signal.SIGPIPE)
     except (KeyboardInterrupt, asyncio.CancelledError):
         return _exit_by_signal(context.signals.number if context else signal.SIGINT)
+
+
+@contextmanager
+def _passing_on(namespace: str) -> Iterator[None]:
+    """Let every child command inherit a namespace, whether it uses an SDK or coordctl."""
+    names = ["COORDINATOR_NAMESPACE"] if namespace != namespace_of(os.environ) else []
+    names += os.environ.keys() & {"COORDCTL_NAMESPACE"}
+    before = {name: os.environ.get(name) for name in names}
+    os.environ.update(dict.fromkeys(names, namespace))
+    try:
+        yield
+    finally:  # A program may call `main` repeatedly.
+        for name, value in before.items():
+            if value is None:
+                del os.environ[name]
+            else:
+                os.environ[name] = value
 
 
 def _check_environment() -> None:

@@ -20,6 +20,7 @@ from coordinator_sdk.errors import CoordinatorError, NotFound
 from coordinator_sdk.probes import Grpc, Http, Https, Tcp
 from coordinator_sdk.protocol.services import DRAINING, MAINTENANCE, PASSING, STATUSES
 from coordinator_sdk.web import SERVICE_VARIABLE
+from coordinator_sdk.web._run_channel import NAMESPACE_VARIABLE
 
 if TYPE_CHECKING:
     from argparse import Namespace
@@ -221,9 +222,10 @@ async def register(context: Context) -> int | None:
         async with registration:
             confirm(registration.instance)
             if len(args) > 2:
+                environment = {SERVICE_VARIABLE: args[0], NAMESPACE_VARIABLE: context.namespace}
                 async with Child.supervised(
                     args[2:],
-                    {SERVICE_VARIABLE: args[0], "COORD_SERVICE_INSTANCE": registration.instance},
+                    environment | {"COORD_SERVICE_INSTANCE": registration.instance},
                     SERVER_KILL_AFTER_SECONDS,
                 ) as child:
                     return await child.wait_and_forward(

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 SOCKET_VARIABLE: Final = "COORD_RUN_SOCKET"
 """Names the socket on which ``coordctl run`` listens."""
+NAMESPACE_VARIABLE: Final = "COORD_SERVICE_NAMESPACE"
+"""Names the namespace in which it registers the port, even if the application overrides its own."""
 REASON_CHARACTERS: Final = 1000
 
 
