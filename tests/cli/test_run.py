@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 import signal
 import socket
 import sys
@@ -303,3 +304,43 @@ def test_wrong_arguments_start_nothing(
     monkeypatch.setattr(log, "handlers", log.handlers.copy())
     assert coordctl.main(["run", *words]) != 0
     assert message in capsys.readouterr().err
+
+
+SHOW = 'echo "in $COORDINATOR_NAMESPACE and $COORDCTL_NAMESPACE"'
+WITH_CHILD = {
+    "run": ("run", "web", "--port", "1"),
+    "register": ("service", "register", "web", "10.0.0.5:1"),
+    "lock": ("lock", "passed"),
+    "elect": ("elect", "passed", "me"),
+    "once": ("once", "passed"),
+    "consumer": ("consumer", "run", "passed", "passed"),
+}
+
+
+@pytest.mark.parametrize("command", WITH_CHILD)
+def test_a_child_gets_the_namespace_of_the_flag(
+    server: CoordinatorProcess, command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COORDINATOR_NAMESPACE", "one")
+    monkeypatch.setenv("COORDCTL_NAMESPACE", "another")
+    with Client(server.url, namespace="staging") as client:
+        client.topics.publish("passed", "1")
+    flags = ["--endpoints", server.url, "--namespace", "staging"]
+    flags += [*WITH_CHILD[command], *["--count", "1"] * (command == "consumer")]
+    assert coordctl.main([*flags, "--", "sh", "-c", f"{SHOW} > {tmp_path}/shown"]) == 0
+    assert (tmp_path / "shown").read_text() == "in staging and staging\n"
+    assert (os.environ["COORDINATOR_NAMESPACE"], os.environ["COORDCTL_NAMESPACE"]) == (
+        "one",
+        "another",
+    )
+
+
+@pytest.mark.parametrize("command", ["run", "register"])
+def test_an_application_in_another_namespace_than_its_registration_is_refused(
+    ctl: Ctl, server: CoordinatorProcess, command: str
+) -> None:
+    words = [word.replace("web", "named") for word in WITH_CHILD[command]]
+    application = (sys.executable, "-c", IDENTIFIED, str(free_port()), server.url, "{}")
+    done = ctl.run(*words, "--", "env", "COORDINATOR_NAMESPACE=staging", *application)
+    assert done.returncode == 1
+    assert "registers named in 'default', but its client uses 'staging'" in done.stderr

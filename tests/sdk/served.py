@@ -1,9 +1,10 @@
-"""An application for servers that tests start; SERVED_PORT says where it is served."""
+"""An application for servers that tests start; SERVED_PORT is its ``port``, or 0 for none."""
 
 import asyncio
 import contextlib
 import logging
 import os
+import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -21,6 +22,8 @@ if handover := os.environ.get("SERVED_HANDOVER"):  # On a busy machine, everythi
     _served_port.HANDOVER_SECONDS = float(handover)
     _served_port.HANDOVER_SHARE = float("inf")
     _served_port.PARK_SECONDS = _served_port.REGISTERING_SECONDS = 60.0
+if "SERVED_METRICS" in os.environ:  # A further port, as a Prometheus client opens.
+    metrics = socket.create_server(("127.0.0.1", 0))
 
 
 async def index(request: Request) -> PlainTextResponse:
@@ -29,7 +32,9 @@ async def index(request: Request) -> PlainTextResponse:
 
 served = coordinated(
     service="served",
-    port=int(os.environ.get("SERVED_PORT", "80")),
+    port=int(os.environ.get("SERVED_PORT", "80")) or None,
+    address=os.environ.get("SERVED_ADDRESS", ""),
+    proxied="SERVED_PROXIED" in os.environ,
     drain=float(os.environ.get("SERVED_DRAIN", "60")),
     ttl=120 if handover else 10,
 )

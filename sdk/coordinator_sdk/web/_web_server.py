@@ -37,6 +37,19 @@ class WebServer:
         # A master that SIGUSR2 has started shares the port with the previous master's workers.
         self._has_sole_master = self.parent_keeps_listening() and "GUNICORN_PID" not in os.environ
 
+    @property
+    def has_started(self) -> bool | None:
+        """Whether the server has opened its sockets; None if it does not say."""
+        return getattr(self._uvicorn, "started", None)
+
+    def addresses(self) -> list[tuple[str, int] | None]:
+        """Return where the server listens, or else this process; None stands for a Unix socket."""
+        if self._uvicorn is None:
+            return [each.address for each in listeners() or ()]
+        servers = getattr(self._uvicorn, "servers", ())
+        names = [each.getsockname() for server in servers for each in server.sockets or ()]
+        return [(name[0], name[1]) if isinstance(name, tuple) else None for name in names]
+
     def note_signal(self) -> None:
         """Record a SIGTERM that the server has not seen yet."""
         self._has_signal = True

@@ -283,6 +283,7 @@ async def serve(client: sdk.Client, app: object) -> None:
         grace=1.5,
         port=1,
         address="a",
+        proxied=True,
         instance="a",
         ttl=1,
         tags=["a"],

@@ -44,28 +44,40 @@ async def becomes(url: str, service: str, status: str) -> None:
 
 
 async def test_only_applications_that_use_their_client_become_critical() -> None:
+    """Schedules and leaders use it without the application's own code."""
+
+    async def work() -> None:
+        await asyncio.Event().wait()
+
     async with contextlib.AsyncExitStack() as stack:
         server = stack.enter_context(running())
         apps = {}
-        for name in ("early", "late"):
+        for name in ("early", "late", "leading", "scheduled"):
             port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
             apps[name] = coordinated(
-                service=name, port=port, drain=0, client=lambda: Client(server.url)
+                service=name,
+                port=port,
+                drain=0,
+                client=lambda: Client(server.url),
+                leader_only=[work] * (name == "leading"),
             )
+            if name == "scheduled":
+                apps[name].schedule("@yearly", "work")(work)
             await stack.enter_async_context(apps[name]())
         child_port = str(free_port())
         command = (sys.executable, "-c", CHILD, server.url, child_port)
         ctl = Ctl(server.url)
         stack.callback(ctl.end)
         stack.callback(ctl.start("run", "child", "--port", child_port, "--", *command).interrupt)
-        for name in ("early", "late", "child"):
+        for name in (*apps, "child"):
             await becomes(server.url, name, "passing")
         await apps["early"].client.kv.put("a", "1")
 
         server.kill()
         server.wipe()
         await asyncio.to_thread(server.start)
-        await becomes(server.url, "early", "critical")
+        for name in ("early", "leading", "scheduled"):
+            await becomes(server.url, name, "critical")
         assert await poll(lambda: statuses(server.url, "late")) == ["passing"]
         with pytest.raises(ClusterMismatch):
             await apps["late"].client.kv.get("a")

@@ -5,13 +5,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import signal
+import socket
 import subprocess
 import sys
 import urllib.request
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
+from unittest.mock import AsyncMock, MagicMock
 
 import httpx
 import pytest
@@ -20,6 +24,7 @@ from coordinator_sdk import Client, Instance, Picker
 from coordinator_sdk.protocol.services import _OFFERED, _PARKED
 from coordinator_sdk.sync import Client as SyncClient
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
+from coordinator_sdk.web import _served_port
 from tests.support.marks import VARIANT
 from tests.support.waiting import block_until, until
 
@@ -64,7 +69,7 @@ def start(repository: Path, server: CoordinatorProcess) -> Iterator[Any]:
     started: list[subprocess.Popen[bytes]] = []
 
     def start(
-        name: str, port: int, drain: float, *flags: str, handover: str = ""
+        name: str, port: int, drain: float, *flags: str, handover: str = "", **variables: str
     ) -> subprocess.Popen[bytes]:
         words = [word.format(app="tests.sdk.served:app", port=port) for word in SERVERS[name]]
         environment = {**os.environ, "SERVED_PORT": str(port), "SERVED_DRAIN": str(drain)}
@@ -73,7 +78,7 @@ def start(repository: Path, server: CoordinatorProcess) -> Iterator[Any]:
         process = subprocess.Popen(
             [sys.executable, "-m", *words, *flags],
             cwd=repository,
-            env={**environment, "PYTHONPATH": str(repository)},
+            env={**environment, "PYTHONPATH": str(repository), **variables},
             start_new_session=True,
         )
         started.append(process)
@@ -130,6 +135,120 @@ def test_a_drained_server_gets_its_signal(start: Any, server: CoordinatorProcess
         process.terminate()
         assert process.wait(60) == -signal.SIGTERM
         assert client.services.discover("served", statuses=["*"]) == []
+
+
+# ---------------------------------------------------------------- the registered port
+
+
+def registered_port(server: CoordinatorProcess) -> int:
+    with SyncClient(server.url) as client:
+        [instance] = block_until("its registration", lambda: client.services.discover("served"))
+    return instance.port
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(
+    ("name", "flags"),
+    [
+        ("uvicorn", []),
+        pytest.param("uvicorn", ["--reload", "--reload-dir=deploy"], marks=pytest.mark.slow),
+        *(pytest.param(name, [], marks=pytest.mark.slow) for name in SERVERS if name != "uvicorn"),
+    ],
+)
+def test_the_port_of_the_server_is_the_default(
+    name: str, flags: list[str], start: Any, server: CoordinatorProcess
+) -> None:
+    """Uvicorn tells its own port from others of the process."""
+    port = free_port()
+    more = {} if name in ("hypercorn", "gunicorn-asgi") else {"SERVED_METRICS": "1"}
+    start(name, port, 0, *flags, SERVED_PORT="0", **more)
+    assert registered_port(server) == port
+
+
+@pytest.mark.slow
+def test_one_of_several_ports_is_not_guessed(start: Any, capfd: pytest.CaptureFixture[str]) -> None:
+    process = start("hypercorn", free_port(), 0, SERVED_PORT="0", SERVED_METRICS="1")
+    assert process.wait() == 1
+    assert "port: must be given" in capfd.readouterr().err
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(
+    ("name", "address"),
+    [
+        ("uvicorn", ""),
+        pytest.param("uvicorn", "localhost", marks=pytest.mark.slow),
+        pytest.param("hypercorn", "127.0.0.1", marks=pytest.mark.slow),
+    ],
+)
+def test_the_port_of_another_process_fails_the_startup(
+    name: str,
+    address: str,
+    start: Any,
+    server: CoordinatorProcess,
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other, SyncClient(server.url) as client:
+        own, foreign = free_port(), other.getsockname()[1]
+        process = start(name, own, 0, SERVED_PORT=str(foreign), SERVED_ADDRESS=address)
+        assert process.wait() == 1
+        assert client.services.discover("served", statuses=["*"]) == []
+    log = capfd.readouterr().err
+    assert re.search(f"another process has port {foreign} .* port {own}:", log)
+    assert "is registered" not in log
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["proxied", "unix socket"])
+def test_the_port_of_a_proxy_is_registered(
+    how: str, start: Any, server: CoordinatorProcess
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as proxy, TemporaryDirectory() as folder:
+        port = proxy.getsockname()[1]
+        if how == "proxied":
+            start("uvicorn", free_port(), 0, SERVED_PORT=str(port), SERVED_PROXIED="1")
+        else:
+            start("uvicorn", port, 0, "--uds", f"{folder}/socket")
+        assert registered_port(server) == port
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_given", [False, True])
+def test_an_inherited_socket_belongs_to_the_application(
+    is_given: bool, repository: Path, server: CoordinatorProcess
+) -> None:
+    """As with socket activation, the parent has the port too."""
+    with socket.create_server(("127.0.0.1", 0)) as inherited:
+        port, descriptor = inherited.getsockname()[1], inherited.fileno()
+        command = [sys.executable, "-m", "uvicorn", "tests.sdk.served:app", f"--fd={descriptor}"]
+        variables = {"SERVED_PORT": str(port * is_given), "COORDINATOR_ENDPOINTS": server.url}
+        with subprocess.Popen(
+            command, cwd=repository, env=os.environ | variables, pass_fds=[descriptor]
+        ) as process:
+            try:
+                assert registered_port(server) == port
+            finally:
+                process.kill()
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "hosts", "leads_here"),
+    [
+        ("172.17.0.2", "10.0.0.5", [], True),  # A container's mapped port.
+        ("10.0.0.5", "10.0.0.5", ["10.0.0.5"], True),
+        ("10.0.0.5", "10.0.0.5", ["0.0.0.0"], True),
+        ("10.0.0.5", "10.0.0.5", ["127.0.0.1"], False),
+        ("10.0.0.5", "10.0.0.5", [], False),
+        ("127.0.0.1", "127.0.1.1", [], False),
+    ],
+)
+async def test_only_an_address_of_this_host_can_be_judged(
+    source: str, target: str, hosts: list[str], leads_here: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connection = MagicMock(getsockname=lambda: (source, 1), getpeername=lambda: (target, 80))
+    connection.__enter__.return_value = connection
+    monkeypatch.setattr(_served_port, "connect", AsyncMock(return_value=connection))
+    assert await _served_port.leads_to("web-1", 80, hosts) == leads_here
 
 
 # ---------------------------------------------------------------- replacing workers
