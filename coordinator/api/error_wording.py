@@ -194,11 +194,11 @@ WORDING = {
     "domain.name: must not contain `>`; a final `*` matches any suffix": (
         "`>` is only allowed as the last token of a permission's name, as in `orders.>`"
     ),
-    "domain.name: `{user}` must come last or be followed by a dot, as in `users.{user}.*`": (
-        "`{{user}}` must end a permission's name or be followed by a dot, as in `users.{{user}}.*`"
+    "domain.name: `{}` must come last or be followed by a dot, as in `users.{}.*`": (
+        "`{}` must end a permission's name or be followed by a dot, as in `users.{}.*`"
     ),
-    "domain.namespace: `{user}` is only allowed in the name": (
-        "`{{user}}` is only allowed in a permission's name, and not in its namespace"
+    "domain.namespace: `{}` is only allowed in the name": (
+        "`{}` is only allowed in a permission's name, and not in its namespace"
     ),
     "authentication is enabled already": "authentication is already enabled",
     "at most {} users": "the limit of {} users is reached; delete one first",

@@ -32,7 +32,7 @@ SELECT space, key, length(value),
     digest_of(space, key, create_revision, mod_revision, version, lease, value)
 FROM versions ORDER BY space, key, mod_revision DESC, sub DESC
 """
-"""SQLite sorts these rows without their values, and in a file if they are many."""
+"""SQLite sorts these rows without their values."""
 
 
 def verify_state(path: Path, *, is_immutable: bool = False, may_be_old: bool = False) -> None:
@@ -52,7 +52,7 @@ def verify_state(path: Path, *, is_immutable: bool = False, may_be_old: bool = F
         sqlite_errors(f"reading {path}"),
         connect_blocking(path, is_immutable=is_immutable) as connection,
     ):
-        connection.exec_driver_sql("PRAGMA temp_store = FILE")
+        connection.exec_driver_sql("PRAGMA temp_store = MEMORY")  # A container may be read-only.
         connection.exec_driver_sql("BEGIN")
         tables.verify_blocking(connection, path)
         if (stored := connection.exec_driver_sql(_COUNTERS).scalar()) is None:

@@ -81,7 +81,7 @@ class Questions(SyncStream[Question]):
             time_limit: Seconds after which a request has failed; its thread keeps running.
 
         Raises:
-            InvalidRequest: The function is defined with ``async def``.
+            InvalidRequest: The function is a coroutine function.
         """
         check_workers(workers)
         check_handler(function, is_async=False)
