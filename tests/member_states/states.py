@@ -111,7 +111,8 @@ def other_cluster(scene: Scene) -> None:
     member.wipe()
     done = scene.coordctl("snapshot", "restore", backup, "--data-dir", str(member.data_dir))
     assert done.returncode == 0, done
-    # It would refuse to serve if the others could reach it.
+    # It would refuse to serve if it listed the others, or if they could reach it.
+    member.options += ["--initial-cluster", f"{member.name}={member.peer_url}"]
     member.options += ["--listen-peer-urls", f"http://127.0.0.1:{free_port()}"]
     member.start(START_SECONDS)
 
