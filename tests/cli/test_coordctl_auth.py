@@ -27,7 +27,7 @@ NEEDS = {
     "--user ann:new user list": "auth:admin",
     "--user ann:new auth disable": "the root role",
 }
-"""The recorded refusals, each with the missing permission that coordctl adds to etcdctl's text."""
+"""The recorded refusals, each with the missing permission that coordctl names in place of etcd."""
 CHEAP = ["--password-cost", "10"]
 SECRET = "hunter2-and-more"
 ROOT = ("--user", f"root:{SECRET}")
@@ -81,7 +81,8 @@ def test_users_and_roles_are_as_with_etcdctl() -> None:
             code, out, err = run_at(server.url, *case["args"], stdin=case.get("stdin", ""))
             got = (code, without_header(out), err)
             if needs := NEEDS.get(" ".join(case["args"])):
-                case["stderr"] = case["stderr"].replace("\n", f": needs {needs}\n")
+                plain = case["stderr"].replace("etcdserver: ", "")
+                case["stderr"] = plain.replace("\n", f": needs {needs}\n")
             want = tuple(case.get(name, "") or "" for name in ("exit", "stdout", "stderr"))
             if code == BAD_ARGUMENTS:  # The wording of usage errors is not etcdctl's.
                 assert err.startswith("Error: "), case
