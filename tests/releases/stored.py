@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from coordinator.storage.backup import verify_restorable
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.releases.answers import ask, missing
@@ -211,6 +212,7 @@ def check_backup(
     assert [one["payload"] for one in messages] == [
         one["payload"] for one in before[MESSAGES][1]["messages"]
     ]
+    verify_restorable(backup)
     to = ("--to", str(earlier["revision"]))
     with restored(backup, tmp_path / "earlier", *to) as server:
         assert _kept(ask(server.url, "GET", KEYS)[1]) == _kept(earlier)
@@ -218,7 +220,6 @@ def check_backup(
 
 def restored(backup: Path, directory: Path, *options: str) -> CoordinatorProcess:
     """Make a data directory of a backup with today's program; gives a server for it."""
-    Ctl("").ok("snapshot", "status", str(backup))
     done = Ctl("").run("snapshot", "restore", str(backup), "--data-dir", str(directory), *options)
     assert done.returncode == 0, done.stderr
     return CoordinatorProcess(directory)
