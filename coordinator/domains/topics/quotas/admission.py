@@ -31,8 +31,8 @@ if TYPE_CHECKING:
 
 GROUPS_ASKED_MAX: Final = 16
 """How many groups of its topic a publish asks while the leader is late."""
-TINY_SHARE: Final = 1024
-"""A topic of at most the quota divided by this loses nothing until the leader cuts it."""
+BURST_SHARE: Final = 32
+"""A burst overdraws by at most the quota divided by this, so that keys keep their room."""
 EXAMINED_MIN: Final = 16
 """How many messages a small publish examines to make room, since some may be in progress."""
 
@@ -60,7 +60,7 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
     namespace, topic = command.namespace, command.topic
     size = model.stored_bytes(model.message_bytes(command.payload, command.headers), 1, topic)
     added = {"bytes": size, "objects": 1, "overhead_bytes": 0}
-    is_tight, unsurveyed = False, list[tuple[str, Gauge]]()
+    is_tight, is_burst, unsurveyed = False, False, list[tuple[str, Gauge]]()
     for scope in (namespace, CLUSTER):
         gauges = txn.gauges(scope)
         if any(records.is_tight(gauge, added[gauge.unit]) for gauge in gauges):
@@ -71,6 +71,7 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
                 # A level lies halfway to the limit, so this admits one large message that fits.
                 if gauge.used + added[gauge.unit] // 2 > level:
                     unsurveyed.append((scope, gauge))
+                    is_burst |= gauge.used > max(level, gauge.limit) + gauge.limit // BURST_SHARE
     if not is_tight:
         return
     if not txn.is_finishing and (mark := next(_marks(txn, command), None)):
@@ -83,12 +84,10 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
         and not (command.delay_ms or command.at_ms)
         and model.last_message(txn, namespace, topic, record.first_sequence) is not None
     )
-    txn.allow_overdraft(is_replacing or txn.is_finishing)
-    if not unsurveyed:
-        return
-    if record is not None and _make_room(txn, command, record, unsurveyed[0][1], size):
-        return
-    if not txn.is_finishing:
+    if unsurveyed and record and _make_room(txn, command, record, unsurveyed[0][1], size):
+        is_burst, unsurveyed = False, []
+    txn.allow_overdraft(txn.is_finishing or (is_replacing and not is_burst))
+    if unsurveyed and not txn.is_finishing:
         for name in islice(holding.holders(txn, namespace, topic), GROUPS_ASKED_MAX):
             if _has_backlog(txn, namespace, name) and _would_hold(txn, command, name):
                 for scope, gauge in unsurveyed:
@@ -185,7 +184,9 @@ def _make_room(
     floor = gauge.limit // records.FLOOR_SHARE
     spare, oldest = stored * (used - floor) // used if used > floor else 0, []
     is_being_cut = record.removed_by_quota and record.first_sequence > record.aged + 1
-    if used > (0 if is_being_cut else max(gauge.limit - gauge.used, gauge.limit // TINY_SHARE)):
+    if used > (
+        0 if is_being_cut else max(gauge.limit - gauge.used, gauge.limit // records.SMALL_SHARE)
+    ):
         spare = max(spare, size + OVERHEAD_BYTES)  # The message takes the place of an equal one.
     if not spare:
         return False

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from coordinator.state.machine.machine import Machine
     from coordinator.state.quotas.kinds import Gauge
 
-SMALL_SHARE: Final = 64
-"""A topic is small if its history is at most the quota divided by this."""
 TOLERATED_SHARE: Final = 8
 """The smallest backlogs stay unmarked, as long as they take the remaining room divided by this."""
 TOLERATED_QUOTA_SHARE: Final = 128
@@ -126,12 +124,13 @@ def _lagging(
             continue
         left = (each.room - each.held) // TOLERATED_SHARE
         tolerated = max(left, each.gauge.limit // TOLERATED_QUOTA_SHARE)
+        in_flight = min(each.gauge.limit // records.IN_FLIGHT_SHARE, (each.room - each.held) // 2)
         is_closed = 8 * each.held >= 7 * each.room
         sizes = [(each.size(one.amount), one[:3], one) for one in survey.backlogs.values()]
         for size, mark, backlog in sorted(sizes):
-            if backlog.is_working and size <= each.gauge.limit // records.IN_FLIGHT_SHARE:
-                continue
-            if size and (tolerated := tolerated - size) < 0:
+            if backlog.is_working and size <= in_flight:
+                in_flight -= size
+            elif size and (tolerated := tolerated - size) < 0:
                 closes = is_closed and not _feeds_itself(mark[0], mark[1], forwardings)
                 marks[mark] = records.CLOSED if closes else marks.get(mark, b"")
     return marks
@@ -171,7 +170,7 @@ def _cut(view: Records, survey: Survey, shares: _Shares) -> Iterator[TopicsCut |
     """Delete the surplus, from the largest topics down, and never below the floor."""
     sizes = {topic: shares.size(amount) for topic, amount in survey.histories.items()}
     total, target = shares.history, shares.history - shares.surplus
-    kept = yield from _fair_sizes(sizes, target, shares.gauge.limit // SMALL_SHARE)
+    kept = yield from _fair_sizes(sizes, target, shares.gauge.limit // records.SMALL_SHARE)
     command, room = TopicsCut("", []), CHANGES_MAX
     for namespace, topic in sorted(sizes, key=sizes.__getitem__, reverse=True):
         yield None

@@ -27,8 +27,10 @@ CLOSED: Final = b"closed"
 """The value of a mark that also refuses what consumers publish with their acknowledgments."""
 FLOOR_SHARE: Final = 16
 """The topics that yield to a quota together keep at least the quota divided by this."""
+SMALL_SHARE: Final = 64
+"""A topic is small if its history is at most the quota divided by this."""
 IN_FLIGHT_SHARE: Final = 32
-"""A group that keeps up may have the quota divided by this in flight."""
+"""Groups that keep up may have the quota divided by this in flight."""
 INDEX_BYTES: Final = 2 * (OVERHEAD_BYTES + 80)
 """About the overhead of a topic that waits in a group's index: its cursor and its place."""
 

@@ -96,6 +96,18 @@ def test_a_group_at_work_is_not_marked_for_a_few_messages_beside_a_backlog(limit
         limited.lead()
 
 
+def test_many_groups_with_hung_handlers_leave_room(shop):
+    shop.put_keys(OBJECTS * 6 // 10)
+    names = [f"hung-{number}" for number in range(14)]
+    for name in names:
+        group(shop, name, name)
+        shop.fill(1, name)
+        shop.apply(MessageTake(NS, name, 1, 1))
+    for name in names * 12:
+        shop.fill(1, name)
+    assert (shop.used_share < 0.97, shop.fill(1, "alarms")) == (True, 1)
+
+
 def test_the_error_has_the_details_of_a_full_quota(shop):
     shop.set()
     shop.fill(1000)
@@ -215,14 +227,21 @@ def test_small_topics_that_the_leader_has_cut_make_their_own_room_while_it_is_la
     assert [limited.fill(40, "readings.{}") for _ in range(10)] == [40] * 10
 
 
-@pytest.mark.parametrize("keys", [0, 200, 280])
-def test_a_burst_over_many_small_topics_leaves_room_while_the_leader_is_late(shop, keys):
+def test_a_burst_over_many_topics_leaves_room_while_the_leader_is_late(shop):
     shop.is_leader_prompt = False
-    shop.put_keys(keys)
-    shop.fill(3, "quiet", size=10)
     assert [shop.fill(20, "readings.{}") for _ in range(30)] == [20] * 30
-    assert (shop.fill(1, "quiet", size=10), shop.kept("quiet")) == (1, 4)
     assert shop.fill(1, "new") == 1
+
+
+def test_a_burst_over_small_topics_harms_neither_a_small_neighbor_nor_keys(shop):
+    shop.is_leader_prompt = False
+    shop.put_keys(200)
+    shop.fill(4, "orders")
+    assert [shop.fill(60, "readings.{}") for _ in range(4)][-1] == 0
+    assert shop.fill(1, "orders") + 4 == shop.kept("orders")
+    shop.apply(Put(b"shop/stock", b"12"))
+    shop.lead()
+    assert (shop.fill(10, "readings.{}"), shop.kept("orders")) == (10, 4)
 
 
 def test_the_largest_topics_shrink_first(limited):
