@@ -36,6 +36,8 @@ def refuse(context: Context) -> None:
     if context.revision and getattr(flags, "rev", 0):
         raise UsageError("at and --rev cannot be combined")
     for name in _SELECTING:
+        if (flags.command_name, name) == ("make-mirror", "--prefix"):
+            continue  # It copies all keys by default.
         # A global flag before the command is not among `given_flags`, but it has no default.
         is_given = name in flags.given_flags or name in ("--discovery-srv", "--namespace")
         if is_given and getattr(flags, name[2:].replace("-", "_"), None) == "":

@@ -6,14 +6,7 @@ import secrets
 import time
 from typing import TYPE_CHECKING
 
-from ._base.arguments import (
-    Duration,
-    changed_range,
-    check_seconds,
-    key_range,
-    to_selection,
-    to_str_list,
-)
+from ._base.arguments import Duration, check_seconds, key_range, to_selection, to_str_list
 from ._parts.part import ClientPart
 from .errors import Conflict, InvalidRequest, NotApplied
 from .protocol.auth import (
@@ -262,7 +255,7 @@ class Auth(ClientPart):
             role: The role.
             access: ``read``, ``write`` or ``readwrite``.
             key: One key, or the first of a range.
-            prefix: Instead of ``key``: all keys with this prefix, which must not be empty.
+            prefix: Instead of ``key``: all keys with this prefix; empty for all keys.
             range_end: The exclusive end of the range; ``b"\0"`` for no end.
 
         Raises:
@@ -273,7 +266,7 @@ class Auth(ClientPart):
             raise InvalidRequest(
                 f"access: expected {', '.join(ACCESS)}; got {access!r}", field="access"
             )
-        permission = KeyPermission(ACCESS[access], *changed_range(key, prefix, range_end))
+        permission = KeyPermission(ACCESS[access], *key_range(key, prefix, range_end))
         return await self._change(RoleGrant(role, permission))
 
     async def disallow_keys(

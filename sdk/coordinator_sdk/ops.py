@@ -21,7 +21,7 @@ from ._base.arguments import (
     Bytes,
     Guarding,
     Identified,
-    changed_range,
+    deleted_range,
     key_range,
     lease_id,
     to_bytes,
@@ -154,7 +154,7 @@ def delete(
     guard: Guarding | Guard | None = None,
 ) -> Delete:
     """Delete a key or a range of keys; see `KV.delete`."""
-    start, end = changed_range(key, prefix, range_end)
+    start, end = deleted_range(key, prefix, range_end)
     return Delete(start, end, prev_kv, to_guard(guard))
 
 

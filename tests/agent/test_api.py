@@ -120,6 +120,8 @@ def test_keys(agent):
     assert agent.index("kv/app/?recurse") > index
     http.delete("kv/app?recurse")
     assert (http.get("kv/app?keys").status_code, agent.get("kv/?keys")) == (404, [])
+    assert http.put("kv/other", content=b"1").json() is True
+    assert (http.delete("kv/?recurse").status_code, agent.get("kv/?keys")) == (200, [])
 
 
 @pytest.mark.parametrize(

@@ -91,11 +91,6 @@ TABLE = [
     Selection("prefix", lambda c: c.kv.txn([], [ops.delete(prefix=b"")])),
     Selection(
         "prefix",
-        lambda c: c.auth.allow_keys("x", "read", prefix=""),
-        ["role grant-permission x read _ --prefix"],
-    ),
-    Selection(
-        "prefix",
         commands=[
             "quota rm x --prefix _",
             "quota set x --max-objects=1 --prefix _",
@@ -142,6 +137,26 @@ def test_python(client: Client, row: Selection) -> None:
     with pytest.raises(InvalidRequest) as refusal:
         row.python(client)
     assert row.named in refusal.value.details["field"]
+
+
+@pytest.mark.process
+def test_an_empty_prefix_grants_all_keys_as_in_etcd(
+    server: EmbeddedCoordinator, client: Client
+) -> None:
+    client.auth.add_role("all")
+    client.auth.allow_keys("all", "read", prefix="")
+    Ctl(server.url).ok("role", "grant-permission", "all", "write", "", "--prefix")
+    client.auth.disallow_keys("all", b"\0", range_end=b"\0")
+
+
+@pytest.mark.process
+def test_a_mirror_accepts_its_default_prefix(server: EmbeddedCoordinator) -> None:
+    conflicting = (
+        "--dest-prefix=a",
+        "--no-dest-prefix",
+    )  # Refused after `--prefix` is checked.
+    done = Ctl(server.url).run("make-mirror", server.url, "--prefix=", *conflicting)
+    assert "--no-dest-prefix" in done.stderr.splitlines()[0]
 
 
 def test_an_empty_list_of_dead_letters_selects_none_in_python(client: Client) -> None:

@@ -94,7 +94,10 @@ class KeyRoutes:
         kv, is_prefix = self._cluster.client.kv, query.has("recurse")
         key = _key(query, is_prefix)
         if not query.has("cas"):
-            await (kv.delete(prefix=key) if is_prefix else kv.delete(key))
+            if not key:  # Consul deletes all keys, for which the SDK takes only a range.
+                await kv.delete(b"\0", range_end=b"\0")
+            else:
+                await (kv.delete(prefix=key) if is_prefix else kv.delete(key))
             return json_answer(True)
         if is_prefix:
             raise Refusal("cas: cannot be combined with recurse")

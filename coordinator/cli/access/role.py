@@ -152,8 +152,6 @@ async def grant_permission(context: Context) -> None:
     if access not in ACCESS:
         raise UsageError(f"{args[1]!r} is not read, write, readwrite or an action")
     key, end = _range(context, args[2:])
-    if context.flags.prefix and not args[2]:
-        raise kv.empty_prefix()
     async with context.client() as client:
         await client.auth.allow_keys(args[0], access, key, range_end=end)
         output.confirm(context, client, f"Role {args[0]} updated")

@@ -127,9 +127,8 @@ class ForgottenGaps:
             return trace.revision > self._opened_at
         if start == LAST:
             return trace.removed_revision > (at or self._opened_at)
-        if start == TIME:
-            return trace.published_ms >= at
-        return trace.removed_revision > self._began_at
+        is_too_old = start == TIME and trace.published_ms < at
+        return trace.removed_revision > self._began_at and not is_too_old
 
     def _is_doubt(self, summary: Trace, position: int | None) -> bool:
         """Return whether a summary may cover a wanted message, given the pattern's position."""
@@ -147,8 +146,6 @@ class ForgottenGaps:
         if is_from_first or position == 0:
             # This client has read nothing yet. It could otherwise never start on a new topic.
             return summary.removed_revision > self._began_at
-        if position is None and request.start == TIME:  # Likewise.
-            return summary.removed_revision > self._began_at and self._is_wanted(summary, None)
         return self._is_wanted(summary, position)
 
 

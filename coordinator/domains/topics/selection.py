@@ -71,9 +71,17 @@ def is_since(since_ms: int) -> Callable[[KeyValue], bool]:
 def has_lost_since(
     records: Records, namespace: str, topic: str, record: model.TopicRecord, since_ms: int
 ) -> bool:
-    """Return whether a message that was published at or after a time has been removed."""
-    removal = model.latest_removal(records, namespace, topic, record)
-    return removal is not None and removal.published_ms >= since_ms
+    """Return whether retention or a quota has removed a message published at or after a time.
+
+    Messages that were deleted with the topic do not count, even if it has been recreated since.
+    """
+    removal = None if record.is_deleted else model.latest_removal(records, namespace, topic, record)
+    if removal is None or removal.published_ms < max(since_ms, record.created_ms):
+        return False
+    first = model.first_message(records, namespace, topic, record.first_sequence)
+    head = None if first is None else model.decode_head(first.value)
+    # A topic may be recreated within a millisecond. Its first message then has no bytes before it.
+    return head is None or head.bytes_before > 0 or head.timestamp_ms > record.created_ms
 
 
 def last_up_to(records: Records, namespace: str, topic: str, first: int, revision: int) -> int:

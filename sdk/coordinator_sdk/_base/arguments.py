@@ -72,10 +72,10 @@ def key_range(
     return to_bytes(key, "key"), end
 
 
-def changed_range(
+def deleted_range(
     key: Bytes | None, prefix: Bytes | None, range_end: Bytes | None
 ) -> tuple[bytes, bytes]:
-    """Like `key_range`, for a call that deletes keys or grants access to them."""
+    """Like `key_range`, for a call that deletes keys."""
     if prefix is not None and not to_bytes(prefix, "prefix"):
         raise InvalidRequest(
             r"prefix: must not be empty; for all keys, pass key=b'\0' and range_end=b'\0'",

@@ -11,8 +11,8 @@ from .._base.arguments import (
     Duration,
     Guarding,
     Identified,
-    changed_range,
     check_non_negative_int,
+    deleted_range,
     key_range,
     lease_id,
     to_bytes,
@@ -255,7 +255,7 @@ class KV(ClientPart):
             GuardFailed: The guard's token is stale; nothing was deleted.
             OutcomeUnknown: No answer came; they may have been deleted.
         """
-        start, end = changed_range(key, prefix, range_end)
+        start, end = deleted_range(key, prefix, range_end)
         return await self._link.call(Delete(start, end, prev_kv, to_guard(guard)))
 
     async def txn(

@@ -203,8 +203,7 @@ def test_a_forgotten_message_is_a_gap_only_for_those_who_wanted_it(
         ({"start": "last"}, False),
         ({"start": "latest"}, False),
         ({"start": "earliest"}, False),
-        ({"start": "time", "position": bench.machine.clock_ms}, not is_summarized),
-        ({"start": "time", "position": bench.machine.clock_ms + 1}, False),
+        ({"start": "time", "position": bench.machine.clock_ms}, False),
         ({"start": "earliest", "ready_revision": last}, True),
         ({"start": "earliest", "ready_revision": last, "seen_revision": before}, True),
         ({"start": "earliest", "ready_revision": before, "seen_revision": last}, False),
@@ -321,11 +320,21 @@ def test_progress_is_sent_once_after_a_forgotten_topic() -> None:
     assert not subscription.replay._forgotten_gaps.is_progress_due
 
 
-def test_a_read_reports_a_gap_only_in_an_earlier_topic_of_the_same_name() -> None:
+@pytest.mark.parametrize("pause_ms", [0, 5])
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_a_read_has_a_gap_only_if_the_recreated_topic_lost_messages(
+    is_forgotten: bool, pause_ms: int
+) -> None:
     bench = Bench()
+    requests = TopicRead(NS, TOPIC, first=1), TopicRead(NS, TOPIC, since_ms=bench.machine.clock_ms)
     bench.publish(TOPIC)
-    forget(bench, TOPIC)
-    for topic, gap in ((TOPIC, TopicGap(TOPIC, 2, 0)), ("other", None)):
-        bench.publish(topic)
-        result = api._read(bench.machine, TopicRead(NS, topic, first=1))
-        assert (result.first_sequence, result.gap) == (2, gap)
+    if is_forgotten:
+        forget(bench, TOPIC)
+    else:
+        bench.machine.apply(TopicDelete(NS, TOPIC))
+    bench.machine.clock_ms += pause_ms
+    bench.machine.apply(TopicCreate(NS, TOPIC, Retention(max_messages=1)))
+    for has_gap in (False, True):
+        bench.publish(TOPIC)
+        for request in requests:
+            assert (api._read(bench.machine, request).gap is not None) == has_gap

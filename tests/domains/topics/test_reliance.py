@@ -10,8 +10,8 @@ import pytest
 from coordinator.domains.topics.consumers import backlog, deferred, records, reliance
 from coordinator.wire import features
 from coordinator_sdk.errors import Conflict
-from coordinator_sdk.protocol.consumers import GivenBack
-from tests.domains.topics.billing import Billing
+from coordinator_sdk.protocol.consumers import ConsumerGroupRewind, GivenBack
+from tests.domains.topics.billing import GROUP, NS, Billing
 
 EU = {"region": "eu"}
 Request = dict[str, Any]
@@ -28,12 +28,7 @@ def operate(pattern: str = "", **settings: Any) -> Request:
 REFUSED = {
     "a dropped filter": [join(headers=EU), join()],
     "a dropped filter of another pattern": [join(headers=EU), join("clicks")],
-    "a dropped filter that an operator set too": [
-        operate("orders", headers=EU),
-        join(headers=EU),
-        operate(tries=9),
-        join(),
-    ],
+    "a dropped filter after another change": [join(headers=EU), operate(tries=9), join()],
     "another order": [join(ordered_by="account"), join("parcels", ordered_by="parcel")],
     "another order of the same pattern": [join(ordered_by="account"), join(ordered_by="parcel")],
     "no order": [join(ordered_by="account"), join(ordered_by="")],
@@ -41,15 +36,37 @@ REFUSED = {
     "losing later": [join(), join("clicks"), join("clicks", hold=False)],
     "losing beside a work queue": [operate("billing", hold=True), join("clicks", hold=False)],
     "the default beside a loser": [join("clicks", hold=False), join()],
+    "the default after losing together": [join(hold=False), join("clicks", hold=False), join()],
+    "a shorter timeout": [join(ack_within_ms=9000), join("clicks", ack_within_ms=1000)],
+    "a timeout beside none": [join(), join("clicks"), join("clicks", ack_within_ms=60_000)],
+    "an earlier start": [join("clicks", start="latest"), join()],
+    "a start before a time": [join("clicks", start="time", since_ms=200_000), join()],
+    "a time before the latest": [join("clicks", start="latest"), join(start="time", since_ms=1)],
+    "an earlier time": [
+        join("clicks", start="time", since_ms=200_000),
+        join(start="time", since_ms=100_000),
+    ],
 }
 """Requests for one group, of which format 11 refuses the last."""
 ACCEPTED = {
     "other tries and delays": [
-        join(tries=3),
+        join(tries=3, ack_within_ms=1000),
         join("clicks"),
         join(tries=9, backoff_ms=5, backoff_max_ms=50, ack_within_ms=5000),
-        join(tries=3),
+        join(tries=3, ack_within_ms=5000),
     ],
+    "timeouts of one pattern": [join(), join(ack_within_ms=9000), join(ack_within_ms=1000)],
+    "the longest timeout": [join(), join("tasks", ack_within_ms=86_400_000)],
+    "a timeout in an operator's group": [operate("orders.>"), join(ack_within_ms=1000)],
+    "another start of the same pattern": [join(start="latest"), join()],
+    "the same start": [join(start="latest"), join("clicks", start="latest")],
+    "a later start": [join(), join("clicks", start="latest"), join("bills")],
+    "nearly the same time": [
+        join(start="time", since_ms=200_000),
+        join("clicks", start="time", since_ms=199_000),
+    ],
+    "an operator's start": [operate("orders", start="latest"), join(start="latest"), join("bills")],
+    "an operator's filter, repeated": [operate("orders", headers=EU), join(headers=EU), join()],
     "an operator's filter": [operate("orders", headers=EU), join(), join("clicks")],
     "an operator's later filter": [join(), operate(headers=EU), join()],
     "a filter that an operator took over": [join(headers=EU), operate(headers=EU), join()],
@@ -85,6 +102,22 @@ def test_other_joins_get_what_they_declare(requests: list[Request]) -> None:
         shop.set(**request)
         for name in request.keys() & records.SETTINGS.keys():
             assert getattr(shop.group, name) == request[name]
+
+
+def test_a_rewound_group_accepts_a_pattern_with_any_start() -> None:
+    shop = Billing()
+    shop.set(**join(start="latest"))
+    shop.apply(ConsumerGroupRewind(NS, GROUP, "latest"))
+    shop.set(**join("clicks"))
+    assert records.patterns_of(shop.group) == ["orders", "clicks"]
+
+
+@pytest.mark.parametrize("first", [join(hold=False), operate("orders", hold=False)])
+def test_a_group_holds_again_unless_an_operator_chose_to_lose(first: Request) -> None:
+    shop = Billing()
+    for request in (first, join(hold=False), join()):
+        shop.set(**request)
+    assert shop.group.hold == ("joins" in first)
 
 
 def unread(shop: Billing, pattern: str) -> None:

@@ -421,16 +421,17 @@ async def test_infinity_and_nan_survive_in_results_and_progress() -> None:
 
 
 @pytest.mark.medium
-async def test_a_task_whose_body_has_not_run_is_not_acknowledged() -> None:
+@pytest.mark.parametrize("ack_type", ["when_saved", "when_executed"])
+async def test_a_task_whose_body_has_not_run_is_not_acknowledged(ack_type: str) -> None:
     """Taskiq takes the generator for the task's result."""
-    async with started("unrun") as broker, Client() as client:
+    async with started(ack_type) as broker, Client() as client:
 
-        @broker.task
+        @broker.task(ack_type=ack_type)
         async def stream() -> AsyncIterator[None]:
             yield
 
         async def has_returned() -> bool:
-            return (await client.consumers.get("unrun")).waiting == 1
+            return (await client.consumers.get(ack_type)).waiting == 1
 
         await stream.kiq()
         await poll(has_returned)

@@ -112,6 +112,23 @@ async def test_a_start_with_whatever_is_retained_is_no_gap(server: EmbeddedCoord
         assert await consume(client, kept.topic) == (kept.sequence, False)
 
 
+@pytest.mark.parametrize("reading", READINGS.values(), ids=READINGS)
+async def test_a_topic_that_was_deleted_before_the_start_is_no_gap(
+    server: EmbeddedCoordinator, reading: Reading
+) -> None:
+    async with Client(server.url) as client:
+        shop = f"shop{next(_numbers)}"
+        topic, sibling = f"{shop}.prices", f"{shop}.job"
+        await client.topics.publish(topic, "deleted")
+        [deleted] = await client.topics.last(topic)
+        await client.topics.publish(sibling, "deleted")
+        for each in (topic, sibling):
+            await client.topics.delete(each)
+        kept = await client.topics.publish(topic, "kept")
+        is_resuming = reading is READINGS["subscribe position"]
+        assert await reading(client, deleted) == (kept.sequence, is_resuming)
+
+
 @pytest.mark.process
 async def test_coordctl_fails_at_a_gap_unless_told_to_skip_it(server: EmbeddedCoordinator) -> None:
     async with Client(server.url) as client:

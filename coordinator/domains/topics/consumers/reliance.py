@@ -1,10 +1,11 @@
 """Refuses a change of a group that would take away what its consumers rely on. Pure.
 
-A group has one filter, one order and one choice of ``hold`` for all its consumers. A join may
-change the other settings, so that a rolling deployment can. The errors here are stored for retries.
+A group has one filter, order, start, timeout and choice of ``hold`` for all its consumers. A join
+may change the other settings, so that a rolling deployment can. Errors here are stored for retries.
 
 A consumer that omits a setting accepts the group's if an operator has chosen it. The group's
-``declared`` lists the settings that came from a consumer instead.
+``declared`` lists the settings that came from a consumer instead, and ``pattern`` once any
+consumer has joined.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from typing import TYPE_CHECKING, Final
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import backlog, deferred, former_messages, records
 from coordinator_sdk.errors import Conflict
+from coordinator_sdk.protocol.consumers import DEFAULT_ACK_WITHIN_MS
+from coordinator_sdk.protocol.topics import EARLIEST, LATEST, TIME
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,6 +28,12 @@ if TYPE_CHECKING:
 
 EXAMINED_MAX: Final = 1000
 """Most topics and messages that are examined before a pattern is removed."""
+SAME_START_MS: Final = 60_000
+"""Start times this close count as equal, because consumers with one ``since`` join in any order."""
+UNTIMED_MS: Final = 86_400_000
+"""What a group without ``ack_within`` counts as: the longest that a consumer can ask for."""
+_OPERATORS_FILTER: Final = "operator's headers"
+"""In ``declared``: an operator has set the filter, so a consumer that passes it only repeats it."""
 
 
 def check_join(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> None:
@@ -41,8 +50,12 @@ def check_join(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> None:
         problem = "ordered_by: {} is ordered by a different header; pass the same `ordered_by`"
     elif command.hold is False and group.hold and patterns != [pattern]:
         problem = "hold: {} holds the messages of other patterns; omit `hold=False`"
-    elif command.hold is None and "hold" in group.declared and pattern not in patterns:
+    elif command.hold is None and "hold" in group.declared and patterns != [pattern]:
         problem = "hold: {} has a consumer with `hold=False`, so it may lose messages; pass `hold`"
+    elif _shortens_timeout(group, command) and set(records.active_patterns(group)) - {pattern}:
+        problem = "ack_within: {} gives its other patterns more time; pass `time_limit` instead"
+    elif pattern not in patterns and _starts_earlier(group, command):
+        problem = "start: {} began later than this consumer asks; pass the same `start`, rewind it"
     else:
         return
     raise Conflict(
@@ -52,17 +65,38 @@ def check_join(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> None:
     )
 
 
+def _shortens_timeout(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> bool:
+    """Return whether a join leaves earlier consumers less time; by default they have no limit."""
+    if command.ack_within_ms is None or "pattern" not in group.declared:
+        return False
+    is_timed = group.is_timed or group.ack_within_ms != DEFAULT_ACK_WITHIN_MS
+    return command.ack_within_ms < (group.ack_within_ms if is_timed else UNTIMED_MS)
+
+
+def _starts_earlier(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> bool:
+    """Return whether a join asks for messages from before a start that a consumer has chosen."""
+    if command.start == LATEST or "start" not in group.declared:
+        return False
+    began_ms = group.since_ms - SAME_START_MS if group.start == TIME else group.created_ms
+    return command.start == EARLIEST or command.since_ms < began_ms
+
+
 def declared_after(old: ConsumerGroupRecord | None, command: ConsumerGroupSet) -> list[str]:
     """Return the settings that consumers have declared, once a request is applied."""
     declared = set() if old is None else set(old.declared)
-    if command.headers is not None:
-        declared.discard("headers")
-        if command.joins and command.headers:
-            declared.add("headers")
-    if command.hold is not None and (command.hold or not command.joins):
+    if command.joins:
+        declared.add("pattern")
+    if command.joins and old is None and command.start != EARLIEST:
+        declared.add("start")
+    if command.headers is not None and not command.joins:
+        declared = (declared - {"headers"}) | {_OPERATORS_FILTER}
+    elif command.headers and _OPERATORS_FILTER not in declared:
+        declared.add("headers")
+    if command.joins and command.hold is False:
+        if not (old and old.is_lossy):
+            declared.add("hold")
+    elif command.joins or command.hold is not None:
         declared.discard("hold")
-    elif command.hold is False and not (old and old.is_lossy):
-        declared.add("hold")
     return sorted(declared)
 
 
