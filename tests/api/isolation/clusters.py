@@ -128,7 +128,7 @@ class Cluster:
             (taken,) = await root.perform([MessageTake(*group, OPERATOR, 3, begin=3)])
             back = [GivenBack(0, SECRET, is_dead=True), GivenBack(1, SECRET, LONG_MS)]
             await root.perform([MessageSettle(*group, OPERATOR, taken["token"], back=back)])
-        await root.perform([ConsumerGroupSet(*group, group[1])])
+        await root.perform([ConsumerGroupSet(*group, group[1], discard=True)])
 
     async def renew_target(self, number: int, family: str) -> None:
         """Give team A new objects for an operation that changes them."""
