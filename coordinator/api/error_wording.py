@@ -136,7 +136,7 @@ WORDING = {
         "the topic's limits"
     ),
     "{} Start or repair its consumers (see `coordctl consumer show {}`), or remove the group if it "
-    "is obsolete": "{0} Start or repair its consumers, or remove the group if it is obsolete",
+    "is obsolete": "{} Start or repair its consumers, or remove {} if it is obsolete",
     "{}: needs topic:operate on the former patterns of consumer group {}, until a user who has it "
     "rewinds the group": (
         "{}: consumer group {} may still have messages from its former patterns, so this needs "

@@ -85,6 +85,7 @@ class SmallNode:
         self.traffic = Traffic()
         self.containment = Containment()
         self.on_machine: list[Callable[[], None]] = []
+        self.on_notes: list[Callable[[Any], None]] = []
         self.on_tick: list[Callable[[], None]] = []
         self.on_refusal: list[Callable[[CoordinatorError], None]] = []
         self.refusal: CoordinatorError | None = None

@@ -69,6 +69,7 @@ async def test_old_backups_yield(
         failure=None,
         is_stopping=False,
         save_backup=save_backup,
+        verify_state=AsyncMock(),
     )
     schedule = BackupSchedule(node)
     others = asyncio.all_tasks()

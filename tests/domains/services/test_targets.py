@@ -39,7 +39,8 @@ async def register(member: Running) -> None:
     """Register the instances."""
     session = (await member.request("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
     for service, facts in INSTANCES:
-        body = {"session": session, **facts}
+        # Only an instance that registers again may still have a port and a compound address.
+        body = {"session": session, "renews": session, **facts}
         assert (
             await member.request("POST", f"/v1/services/{service}/instances", body)
         ).status == 200

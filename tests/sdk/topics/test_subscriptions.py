@@ -58,6 +58,8 @@ async def test_positions_that_would_skip_a_quiet_topic_are_refused(
     async with client.topics.reader() as reader:
         with pytest.raises(InvalidRequest):
             await reader.add(pattern, after=after)
+    if after:
+        await client.topics.publish("busy", "x")
     async with client.topics.subscribe(pattern) as first:
         checkpoint = first.checkpoint
     await client.topics.publish("quiet", "x")

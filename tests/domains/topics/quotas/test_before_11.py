@@ -157,4 +157,4 @@ def test_the_stored_errors_reach_clients_without_a_command(limited: Shop, error:
     with pytest.raises(error) as refused:
         limited.apply(TopicPublishMany(NS, [MessageDraft(TOPIC, b"")] * 2))
     message = for_client(refused.value).message
-    assert (message.count(repr(name)), "coordctl" in message) == (1, False)
+    assert (repr(name) in message, "coordctl" in message) == (True, False)
