@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from coordinator.config.values import duration_ms
+from coordinator.config.values import interval_ms
 
 JWT, SIMPLE = "jwt", "simple"
 METHODS = ("HS256", "RS256", "ES256")
@@ -65,7 +65,10 @@ def parse_token_setting(text: str) -> TokenSetting:
         options.setdefault(name, []).append(value)
     if any(len(values) > 1 for name, values in options.items() if name != "pub-key"):
         raise ValueError("only pub-key may be repeated")
-    ttl_ms = duration_ms(options["ttl"][0]) if "ttl" in options else 0
+    try:
+        ttl_ms = interval_ms(options["ttl"][0]) if "ttl" in options else 0
+    except ValueError as error:
+        raise ValueError(f"ttl: {error}") from None
     if "ttl" in options and not 1000 <= ttl_ms <= TTL_MS_MAX:
         raise ValueError("ttl must be from 1s to 744h")
     if kind == SIMPLE:

@@ -192,6 +192,8 @@ def test_an_unusable_key_fails_at_startup(tmp_path: Path, method: str) -> None:
         ("jwt,key=x", "the supported options are"),
         ("jwt,sign-method=none", "sign-method must be one of"),
         ("jwt,sign-method=RS256", "needs pub-key or priv-key"),
+        ("jwt,ttl=3600", "ttl: needs a unit"),
+        ("simple,ttl=3600", "ttl: needs a unit"),
         ("jwt,ttl=1ms", "ttl must be from"),
         ("jwt,ttl=1000h", "ttl must be from"),
         ("jwt,ttl=5m,ttl=6m", "only pub-key"),
