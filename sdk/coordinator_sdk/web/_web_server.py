@@ -1,4 +1,4 @@
-"""Tell whether a worker stops alone, or together with its whole server.
+"""Tell where a web server listens, and whether a worker stops alone or with the whole server.
 
 A lifespan ends in the same way in both cases, so this relies on what uvicorn, gunicorn and
 hypercorn do. With other servers, and in any doubt, the whole server may be stopping.
@@ -11,12 +11,14 @@ import os
 import signal
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .._workers.sigterm import is_held
 from ._own_ports import listeners
 
 if TYPE_CHECKING:
+    import socket
+    from collections.abc import Iterable
     from multiprocessing.synchronize import Event
 
 
@@ -25,6 +27,7 @@ class WebServer:
 
     Attributes:
         is_supervised: Whether a parent process has started this one, and so perhaps other workers.
+        is_recognized: Whether the server says which of the process's sockets are its own.
     """
 
     def __init__(self, port: int) -> None:
@@ -33,22 +36,27 @@ class WebServer:
         self._has_signal = False
         self._uvicorn = _uvicorn_server()
         self._hypercorn_shutdown = _hypercorn_shutdown_event()
+        self._hypercorn_addresses = _addresses_of(_hypercorn_sockets())
+        self.is_recognized = self._uvicorn is not None or bool(self._hypercorn_addresses)
+        self.note_port(port)
+
+    def note_port(self, port: int) -> None:
+        """Record the application's port, whose sockets gunicorn's master shares."""
         self._inherited = _serving_sockets(port) if _is_gunicorn() else set()
         # A master that SIGUSR2 has started shares the port with the previous master's workers.
         self._has_sole_master = self.parent_keeps_listening() and "GUNICORN_PID" not in os.environ
 
-    @property
-    def has_started(self) -> bool | None:
-        """Whether the server has opened its sockets; None if it does not say."""
-        return getattr(self._uvicorn, "started", None)
-
     def addresses(self) -> list[tuple[str, int] | None]:
-        """Return where the server listens, or else this process; None stands for a Unix socket."""
-        if self._uvicorn is None:
-            return [each.address for each in listeners() or ()]
-        servers = getattr(self._uvicorn, "servers", ())
-        names = [each.getsockname() for server in servers for each in server.sockets or ()]
-        return [(name[0], name[1]) if isinstance(name, tuple) else None for name in names]
+        """Return where a recognized server listens, once it has opened all its sockets.
+
+        None stands for a Unix socket.
+        """
+        if getattr(self._uvicorn, "started", False):
+            servers = getattr(self._uvicorn, "servers", ())
+            return _addresses_of(each for server in servers for each in server.sockets or ())
+        found = listeners()  # Hypercorn binds its sockets early, but listens after the startup.
+        is_open = found is None or {each.address for each in found} >= {*self._hypercorn_addresses}
+        return self._hypercorn_addresses if is_open else []
 
     def note_signal(self) -> None:
         """Record a SIGTERM that the server has not seen yet."""
@@ -114,12 +122,26 @@ def _hypercorn_shutdown_event() -> Event | None:
     A master that stops kills its remaining workers as soon as one has exited. A worker that was
     waiting for a successor would then never reach the application's shutdown code.
     """
+    event: Event | None = _hypercorn_argument("shutdown_event")
+    return event if hasattr(event, "is_set") else None
+
+
+def _hypercorn_sockets() -> list[socket.socket]:
+    sockets = _hypercorn_argument("sockets")
+    return [*getattr(sockets, "secure_sockets", ()), *getattr(sockets, "insecure_sockets", ())]
+
+
+def _hypercorn_argument(name: str) -> Any:
+    """Return an argument that hypercorn's master has passed to this worker, or None."""
     if not is_hypercorn_worker():
         return None
-    # No public API gives the application this event; docs/adr/README.md lists the alternatives.
-    arguments = getattr(sys.modules["multiprocessing"].current_process(), "_kwargs", {})
-    event: Event | None = arguments.get("shutdown_event")
-    return event if hasattr(event, "is_set") else None
+    # No public API gives these to the application; docs/adr/README.md lists the alternatives.
+    return getattr(sys.modules["multiprocessing"].current_process(), "_kwargs", {}).get(name)
+
+
+def _addresses_of(sockets: Iterable[socket.socket]) -> list[tuple[str, int] | None]:
+    names = [each.getsockname() for each in sockets]
+    return [(name[0], name[1]) if isinstance(name, tuple) else None for name in names]
 
 
 def _serving_sockets(port: int) -> set[str]:

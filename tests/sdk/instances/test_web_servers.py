@@ -12,19 +12,23 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import AsyncMock, MagicMock
+from urllib.parse import urlsplit
 
 import httpx
 import pytest
+import uvicorn
+from starlette.applications import Starlette
 
-from coordinator_sdk import Client, Instance, Picker
+from coordinator_sdk import Client, Instance, InvalidRequest, Picker
 from coordinator_sdk.protocol.services import _OFFERED, _PARKED
 from coordinator_sdk.sync import Client as SyncClient
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
-from coordinator_sdk.web import _served_port
+from coordinator_sdk.web import _served_port, coordinated
 from tests.support.marks import VARIANT
 from tests.support.waiting import block_until, until
 
@@ -61,6 +65,7 @@ SERVERS = {
     "gunicorn-asgi": [*GUNICORN, "-k", "asgi"],
     "hypercorn": ["hypercorn", "{app}", "-b", "127.0.0.1:{port}", "-w", "0"],
 }
+COMMANDS = {**SERVERS, "hypercorn-unbound": ["hypercorn", "{app}", "-w", "0"]}
 
 
 @pytest.fixture
@@ -71,7 +76,7 @@ def start(repository: Path, server: CoordinatorProcess) -> Iterator[Any]:
     def start(
         name: str, port: int, drain: float, *flags: str, handover: str = "", **variables: str
     ) -> subprocess.Popen[bytes]:
-        words = [word.format(app="tests.sdk.served:app", port=port) for word in SERVERS[name]]
+        words = [word.format(app="tests.sdk.served:app", port=port) for word in COMMANDS[name]]
         environment = {**os.environ, "SERVED_PORT": str(port), "SERVED_DRAIN": str(drain)}
         environment["SERVED_HANDOVER"] = handover
         environment["COORDINATOR_ENDPOINTS"] = server.url
@@ -152,37 +157,83 @@ def registered_port(server: CoordinatorProcess) -> int:
     [
         ("uvicorn", []),
         pytest.param("uvicorn", ["--reload", "--reload-dir=deploy"], marks=pytest.mark.slow),
-        *(pytest.param(name, [], marks=pytest.mark.slow) for name in SERVERS if name != "uvicorn"),
+        pytest.param("uvicorn-workers", [], marks=pytest.mark.slow),
+        pytest.param("gunicorn", [], marks=pytest.mark.slow),
+        pytest.param("gunicorn-preload", [], marks=pytest.mark.slow),
+        pytest.param("hypercorn", ["-w", "1"], marks=pytest.mark.slow),
     ],
 )
 def test_the_port_of_the_server_is_the_default(
     name: str, flags: list[str], start: Any, server: CoordinatorProcess
 ) -> None:
-    """Uvicorn tells its own port from others of the process."""
+    """These servers tell their own port from others of the process."""
     port = free_port()
-    more = {} if name in ("hypercorn", "gunicorn-asgi") else {"SERVED_METRICS": "1"}
-    start(name, port, 0, *flags, SERVED_PORT="0", **more)
+    start(name, port, 0, *flags, SERVED_PORT="0", SERVED_METRICS="1")
     assert registered_port(server) == port
 
 
+async def test_a_server_that_a_test_runs_is_registered_at_its_port(
+    server: CoordinatorProcess,
+) -> None:
+    lifespan = coordinated(service="served", drain=0, client=lambda: Client(server.url))
+    port = free_port()
+    web = uvicorn.Server(uvicorn.Config(Starlette(lifespan=lifespan), port=port, log_config=None))
+    async with asyncio.TaskGroup() as group:
+        group.create_task(web.serve())
+        await until(lambda: lifespan.registration, interval=0.05)
+        assert await asyncio.to_thread(registered_port, server) == port
+        web.should_exit = True
+
+
 @pytest.mark.slow
-def test_one_of_several_ports_is_not_guessed(start: Any, capfd: pytest.CaptureFixture[str]) -> None:
-    process = start("hypercorn", free_port(), 0, SERVED_PORT="0", SERVED_METRICS="1")
-    assert process.wait() == 1
+@pytest.mark.parametrize("flags", [[], ["-w", "1", "-b", "127.0.0.1:0"]])
+def test_a_port_is_not_guessed(
+    flags: list[str], start: Any, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """Without workers, hypercorn names no sockets. In the second case, it has two ports."""
+    process = start("hypercorn", free_port(), 0, *flags, SERVED_PORT="0")
+    process.wait()
     assert "port: must be given" in capfd.readouterr().err
+
+
+@pytest.fixture
+def worker(server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    """Makes the lifespan of a process that has a port for its metrics, but no web server."""
+    monkeypatch.setattr(_served_port, "is_under_test", lambda: False)
+    with socket.create_server(("127.0.0.1", 0)):
+        yield partial(coordinated, service="served", drain=0, client=lambda: Client(server.url))
+
+
+async def test_a_metrics_port_is_not_the_default(worker: Any) -> None:
+    with pytest.raises(InvalidRequest, match="port: must be given"):
+        async with worker()():
+            pass
+
+
+@pytest.mark.medium
+async def test_a_worker_may_share_the_lifespan_of_a_web_application(
+    worker: Any, server: CoordinatorProcess, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Another process has the port, so the worker stays unregistered, but it keeps running."""
+    lifespan = worker(port=urlsplit(server.url).port)
+    async with lifespan():
+        await until(lambda: "is not registered" in caplog.text, interval=0.05)
+        assert lifespan.registration is None
+    assert [each.levelname for each in caplog.records if "port" in each.message] == ["WARNING"]
 
 
 @pytest.mark.medium
 @pytest.mark.parametrize(
-    ("name", "address"),
+    ("name", "flags", "address"),
     [
-        ("uvicorn", ""),
-        pytest.param("uvicorn", "localhost", marks=pytest.mark.slow),
-        pytest.param("hypercorn", "127.0.0.1", marks=pytest.mark.slow),
+        ("uvicorn", [], ""),
+        pytest.param("uvicorn", [], "localhost", marks=pytest.mark.slow),
+        pytest.param("hypercorn", ["-w", "1"], "127.0.0.1", marks=pytest.mark.slow),
     ],
 )
 def test_the_port_of_another_process_fails_the_startup(
     name: str,
+    flags: list[str],
     address: str,
     start: Any,
     server: CoordinatorProcess,
@@ -190,8 +241,9 @@ def test_the_port_of_another_process_fails_the_startup(
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other, SyncClient(server.url) as client:
         own, foreign = free_port(), other.getsockname()[1]
-        process = start(name, own, 0, SERVED_PORT=str(foreign), SERVED_ADDRESS=address)
-        assert process.wait() == 1
+        process = start(name, own, 0, *flags, SERVED_PORT=str(foreign), SERVED_ADDRESS=address)
+        # Hypercorn's master exits with 0 after a worker has failed.
+        assert process.wait() == 1 or name == "hypercorn"
         assert client.services.discover("served", statuses=["*"]) == []
     log = capfd.readouterr().err
     assert re.search(f"another process has port {foreign} .* port {own}:", log)
@@ -199,7 +251,7 @@ def test_the_port_of_another_process_fails_the_startup(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("how", ["proxied", "unix socket"])
+@pytest.mark.parametrize("how", ["proxied", "unix socket", "unix socket of hypercorn"])
 def test_the_port_of_a_proxy_is_registered(
     how: str, start: Any, server: CoordinatorProcess
 ) -> None:
@@ -207,8 +259,10 @@ def test_the_port_of_a_proxy_is_registered(
         port = proxy.getsockname()[1]
         if how == "proxied":
             start("uvicorn", free_port(), 0, SERVED_PORT=str(port), SERVED_PROXIED="1")
-        else:
+        elif how == "unix socket":
             start("uvicorn", port, 0, "--uds", f"{folder}/socket")
+        else:
+            start("hypercorn-unbound", port, 0, "-b", f"unix:{folder}/socket")
         assert registered_port(server) == port
 
 
@@ -308,15 +362,22 @@ async def always_listed(client: Client) -> AsyncIterator[list[Instance]]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["uvicorn-workers", "gunicorn"])
+@pytest.mark.parametrize(
+    ("name", "variables"),
+    [
+        ("uvicorn-workers", {}),
+        ("gunicorn", {}),
+        ("gunicorn", {"SERVED_PORT": "0", "SERVED_METRICS": "1"}),
+    ],
+)
 async def test_a_server_stays_listed_through_a_sigterm_and_a_reload(
-    name: str, start: Any, server: CoordinatorProcess
+    name: str, variables: dict[str, str], start: Any, server: CoordinatorProcess
 ) -> None:
     """Gunicorn stops all old workers before a new one is ready; uvicorn replaces them in turn."""
     async with Client(server.url) as client:
         # Gunicorn's workers can tell that their server continues, so they need not wait at all.
         flags, handover = ([], "0") if name == "gunicorn" else ([HEALTH_CHECK, "60"], "200")
-        process = start(name, free_port(), 0.01, *flags, handover=handover)
+        process = start(name, free_port(), 0.01, *flags, handover=handover, **variables)
         async with always_listed(client) as seen:
             old = await wait_for_new_workers(client, {})
             # The other worker may register just before the signal, and then nothing is offered.
