@@ -65,7 +65,7 @@ async def test_a_foreign_port_is_registered_only_in_production(
     monkeypatch.setattr(_served_port, "listening_addresses", addresses)
     if runner != "pytest":
         monkeypatch.delenv("PYTEST_CURRENT_TEST")
-    orders = coordinated(service="orders", port=foreign_port)
+    orders = coordinated(service="orders", port=foreign_port, proxied=True)
     if runner == "test client":
         with TestClient(FastAPI(lifespan=orders)):
             wait()
