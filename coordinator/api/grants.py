@@ -20,7 +20,8 @@ from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
 from coordinator.api.route import Route, WaitingRoute
 from coordinator.api.session_quota import admit_record
-from coordinator.state.grants.grant_records import decode_ticket
+from coordinator.state.grants.grant_records import decode_sole_holder, decode_ticket
+from coordinator.state.grants.planned_handover import timer_key
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
 from coordinator_sdk import errors
@@ -35,6 +36,7 @@ from coordinator_sdk.protocol.tickets import (
     HOLDS_MAX,
     QUEUED,
     RELEASED,
+    TicketReport,
     TicketState,
 )
 
@@ -126,7 +128,9 @@ class TicketFollower:
         """Send the state if it has changed, and end the stream after the last one."""
         connection, state = self.connection, self.now()
         last_sent = self.state, self.token, self.reason
-        if (state.state, state.token, state.reason) == last_sent or connection.is_closed:
+        is_same = (state.state, state.token, state.reason) == last_sent
+        # A repeated hand-over changes only the deadline.
+        if (is_same and not isinstance(state, TicketReport)) or connection.is_closed:
             return
         self.state, self.token, self.reason = state.state, state.token, state.reason
         connection.send([self.id], state)
@@ -141,7 +145,7 @@ class TicketFollower:
     def now(self) -> TicketState:
         """Read the current state of the ticket."""
         view, request = NowView(self.connection.node.keyspace), self.request
-        state = self.queue.ticket(view, request.namespace, request.name, request.ticket)
+        state = _read_ticket(self.connection, self.queue, request)
         if state.state == RELEASED and not state.reason:
             if view.get(records.key(self._session)) is None:
                 state.reason = _SESSION_ENDED
@@ -337,7 +341,7 @@ class GrantApi:
 
     def _serve_ticket(self, connection: Connection, id: int, request: Any) -> None:
         view = NowView(connection.node.keyspace)
-        state = self._queue.ticket(view, request.namespace, request.name, request.ticket)
+        state = _read_ticket(connection, self._queue, request)
         if request.follow and state.state in (QUEUED, GRANTED) and not connection.is_cancelled(id):
             follower = TicketFollower(
                 connection, id, self._queue, request, state.state, state.token, state.reason
@@ -358,6 +362,24 @@ class GrantApi:
     def _ranges_of_all(self, request: Any) -> list[KeyRange]:
         kinds = (self._view.listed, "waiter")
         return [self._queue.all_of(kind, request.namespace, request.prefix) for kind in kinds]
+
+
+def _read_ticket(connection: Connection, queue: GrantQueue, request: Any) -> TicketState:
+    """Read a ticket, with the time that a hand-over gives its holder.
+
+    `TicketState` cannot have that field, because its bytes are stored for retries.
+    """
+    node, namespace, name = connection.node, request.namespace, request.name
+    view = NowView(node.keyspace)
+    state = queue.ticket(view, namespace, name, request.ticket)
+    is_asked = state.state == GRANTED and state.reason
+    if is_asked and (held := view.get(queue.holder_key(namespace, name))):
+        for each in (name, *decode_sole_holder(held.value).also):
+            key = timer_key(queue.domain, namespace, each, state.token)
+            if timer := node.machine.timers.records.get(key):
+                hand_over = timer.duration_ms, timer.generation
+                return TicketReport(state.ticket, GRANTED, state.token, 0, state.reason, *hand_over)
+    return state
 
 
 def check_grant(request: Any) -> None:

@@ -29,6 +29,11 @@ def connection_of(client: Client) -> ClusterConnection:
     return client._link
 
 
+def ticket_of(request: Any) -> Any:
+    """Return the ticket that has set a grant's ``asked_to_leave``."""
+    return request._ticket
+
+
 def use_only_given_endpoints(client: Client) -> None:
     """Keep a client that has not connected yet from failing over to other members."""
     client._link.use_only_given_endpoints()

@@ -163,6 +163,41 @@ def test_a_planned_stop_keeps_the_lock_during_the_cleanup(ctl: Ctl, is_hand_over
     assert (running.ends(), successor.ends()) == (1, 0)
 
 
+@pytest.mark.parametrize(
+    ("words", "asked"),
+    [
+        ("lock late", "lock late"),
+        ("lock one --also=two", "lock two"),
+        ("elect late", "election late"),
+    ],
+)
+def test_a_hand_over_kills_a_command_before_its_latest_deadline(
+    ctl: Ctl, words: str, asked: str
+) -> None:
+    running = working(ctl, f"{words} --kill-after=30s", STUBBORN)
+    successor = ctl.start(words.split()[0], asked.split()[1], "--", "true")
+    request = "hand-over", *asked.split()
+    with ends_the_worker(running.stdout):
+        block_until("the request", lambda: not ctl.run(*request, "--within=10m").returncode)
+        ctl.ok(*request, "--within=3s")
+    assert (running.ends(), successor.ends()) == (1, 0)
+    assert "a hand-over was requested" in running.stderr
+
+
+@pytest.mark.parametrize(("verb", "kind"), [("lock", "lock"), ("elect", "election")])
+def test_a_command_may_finish_within_the_time_of_a_hand_over(
+    ctl: Ctl, verb: str, kind: str
+) -> None:
+    running = ctl.start(verb, "in-time", "--", "sh", "-c", "echo works; cat")
+    running.shows("works")
+    successor = ctl.start(verb, "in-time", "--", "true")
+    request = "hand-over", kind, "in-time", "--within=10m"
+    block_until("the request", lambda: not ctl.run(*request).returncode)
+    ctl.ok(*request)  # It is refused once the successor has taken over.
+    running.process.stdin.close()
+    assert (running.ends(), successor.ends()) == (0, 0)
+
+
 def test_a_step_in_its_own_group_gets_the_signal_that_ended_its_script(ctl: Ctl) -> None:
     """``timeout`` runs its command in this way."""
     running = working(ctl, "lock grouped", f"import os; os.setpgid(0, 0); {WORK}")

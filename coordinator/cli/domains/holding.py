@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import time
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child, Hold, kill_delay
 from coordinator.cli.errors import CommandError
+from coordinator.cli.process_tree import POLL_SECONDS
+from coordinator_sdk._internal import ticket_of
 from coordinator_sdk.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -18,6 +22,9 @@ if TYPE_CHECKING:
     from coordinator_sdk._grants.grants import Grant
     from coordinator_sdk.protocol.elections import ElectionLeader
     from coordinator_sdk.protocol.locks import LockHolder
+
+KILL_MARGIN_SECONDS = 0.5
+"""How long before a hand-over's deadline a command is killed; the request takes time to arrive."""
 
 
 async def hold(
@@ -77,16 +84,28 @@ async def _run(
     """Run a command to its end; return its exit code, and why it was stopped early, if it was."""
     session, kill_after, reason = grant.session, kill_delay(context), ""
     assert session is not None
-    request = getattr(grant, "asked_to_leave", asyncio.Event())  # Permits are not handed over.
 
-    async def stop_when_due(kill_after: float) -> None:
+    async def stop_at_time_limit(kill_after: float) -> None:
         nonlocal reason
-        try:
-            await asyncio.wait_for(request.wait(), time_limit)
-            reason = f"a hand-over was requested: {output.clean(getattr(request, 'reason', ''))}"
-        except TimeoutError:
-            reason = f"it exceeded its time limit of {time_limit:g} s"
-        await child.stop(kill_after)
+        if time_limit is not None:
+            await asyncio.sleep(time_limit)
+            reason = reason or f"it exceeded its time limit of {time_limit:g} s"
+            await child.stop(kill_after)
+
+    async def stop_for_hand_over(kill_after: float) -> None:
+        nonlocal reason
+        request = getattr(grant, "asked_to_leave", None)  # Permits are not handed over.
+        hand_over, kill_at = 0, math.inf  # A member of 0.15.0 reports no hand-over.
+        while request is not None and await request.wait():
+            ticket = ticket_of(request)
+            if ticket.hand_over != hand_over:  # Each request restarts the time.
+                hand_over, within = ticket.hand_over, ticket.within_ms / 1000 or math.inf
+                kill_at = time.monotonic() + within - KILL_MARGIN_SECONDS
+            if (left := kill_at - time.monotonic()) <= kill_after:
+                reason = reason or f"a hand-over was requested: {output.clean(request.reason)}"
+                await child.stop(max(left, 0))
+                return
+            await asyncio.sleep(POLL_SECONDS)
 
     hold = Hold(
         grant.lost,
@@ -97,12 +116,13 @@ async def _run(
     )
     context.signals.catch_for_child()  # A signal during the start is for the command, too.
     async with Child.supervised(command, environment, kill_after, hold=hold) as child:
-        stopping = None if kill_after is None else asyncio.create_task(stop_when_due(kill_after))
+        stops = stop_at_time_limit, stop_for_hand_over
+        tasks = [asyncio.create_task(stop(kill_after)) for stop in stops if kill_after is not None]
         try:
             return await child.wait_and_forward(context.signals), reason
         finally:
-            if stopping is not None:
-                stopping.cancel()
+            for task in tasks:
+                task.cancel()
 
 
 async def wait_for_signal(

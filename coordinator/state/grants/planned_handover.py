@@ -57,6 +57,11 @@ def _handed_over_with(txn: DomainTxn, held: KeyValue) -> Sequence[str]:
     return decode_sole_holder(held.value).also if txn.format >= features.SET_HAND_OVERS else ()
 
 
+def timer_key(domain: str, namespace: str, name: str, token: int) -> bytes:
+    """Return the key of the timer that replaces a holder."""
+    return systemkey.pack(namespace, domain, "leave", name, token)
+
+
 class HandOver:
     """Hands over the grants of one domain, such as all leaderships.
 
@@ -102,7 +107,7 @@ class HandOver:
             self._queue.on_timer(txn, key)
 
     def _timer_key(self, namespace: str, name: str, token: int) -> bytes:
-        return systemkey.pack(namespace, self._queue.domain, "leave", name, token)
+        return timer_key(self._queue.domain, namespace, name, token)
 
     def _replace(self, txn: DomainTxn, namespace: str, name: str, token: int) -> None:
         """Grant the successor, if the holder with that token is still there."""

@@ -35,21 +35,25 @@ def process_facts() -> tuple[str, str, int]:
     return application, host, os.getpid()
 
 
-def has_children(since: float) -> bool:
-    """Return whether a child process may still be working.
+def working_child(since: float) -> int | None:
+    """Return the ID of a child process that may still be working.
 
-    That is any child of `multiprocessing`, and on Linux any other that began after a time of `now`.
+    That is any child of `multiprocessing`. On Linux, it is also any other child, or any orphan in
+    this process group, that began after a time of `now`.
     """
     for folder in Path("/proc").glob("[0-9]*") if sys.platform == "linux" else ():
         with contextlib.suppress(OSError, IndexError):  # It has just ended.
-            fields = (folder / "stat").read_text(encoding="latin-1").rpartition(")")[2].split()
-            is_new = int(fields[19]) + 1 >= since * os.sysconf("SC_CLK_TCK")
-            if is_new and fields[0] != "Z" and fields[1] == os.readlink("/proc/self"):
+            pid, stat = int(folder.name), (folder / "stat").read_bytes().rpartition(b")")[2].split()
+            is_new = int(stat[19]) + 1 >= since * os.sysconf("SC_CLK_TCK") and pid != os.getpid()
+            parent, group = int(stat[1]), int(stat[2])
+            is_orphan = group == os.getpgrp() and (parent == 1 or os.getpgid(parent) != group)
+            is_child = is_orphan or parent == int(os.readlink("/proc/self"))
+            if is_new and is_child and stat[0] != b"Z":
                 # The fork server and the resource tracker stay, but do no work.
                 if b"from multiprocessing." not in (folder / "cmdline").read_bytes():
-                    return True
+                    return pid
     processes: Any = sys.modules.get("multiprocessing.process")
-    return processes is not None and bool(processes.active_children())
+    return next((child.pid for child in processes.active_children()), None) if processes else None
 
 
 class Process:

@@ -67,6 +67,13 @@ class TicketState(Struct, array_like=True):
     reason: str = ""
 
 
+class TicketReport(TicketState):
+    """A ticket's state; the latest hand-over gave ``within_ms``, and has ``hand_over`` as ID."""
+
+    within_ms: int = 0
+    hand_over: int = 0
+
+
 class Named(Struct, array_like=True):
     """Fields of requests about a lock, an election, a schedule and so on."""
 

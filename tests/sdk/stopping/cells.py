@@ -140,7 +140,7 @@ async def overlap(cell: Cell, url: str, parent: Path) -> float:
             if cell.ending == "hand-over":
                 grants = client.locks if cell.kind == "lock" else client.elections
                 await poll(lambda: has_waiter(grants, name), deadline=PATIENCE_SECONDS)
-                await grants.hand_over(name)
+                await grants.hand_over(name, within=7 if cell.client == "coordctl" else 30)
             elif cell.ending == "partition":
                 proxy.partition()
             elif cell.ending in SIGNALS:

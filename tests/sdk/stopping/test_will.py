@@ -38,6 +38,7 @@ pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 LEADER = """
 import asyncio, multiprocessing, os, subprocess, sys, threading, time
 from coordinator_sdk import Client
+from coordinator_sdk._grants import campaigns
 
 def work_until_exit():
     with open(sys.argv[2], "w", buffering=1) as output:
@@ -49,8 +50,10 @@ def start_child():
     return subprocess.Popen(["cat"], stdout=subprocess.DEVNULL)
 
 async def lead():
-    if "child" in sys.argv:
+    if "child" in sys.argv or "stubborn with child" in sys.argv:
         start_child()
+    elif "orphan" in sys.argv:
+        subprocess.run("exec 3<&0; cat <&3 >/dev/null &", shell=True)
     elif "ended child" in sys.argv:
         subprocess.run(["true"])
     threading.Thread(target=work_until_exit).start()
@@ -58,7 +61,7 @@ async def lead():
         await asyncio.Event().wait()
     finally:
         print("cleaned")
-        if "stubborn" in sys.argv:
+        if "stubborn" in sys.argv[3]:
             await asyncio.Event().wait()
 
 async def main():
@@ -69,6 +72,8 @@ async def main():
         if "earlier child" in sys.argv:
             await asyncio.to_thread(start_child)
             await asyncio.sleep(2 / os.sysconf("SC_CLK_TCK"))  # Start times are that coarse.
+        if "stubborn with child" in sys.argv:
+            campaigns.Campaign.ttl = property(lambda _: 0.1, lambda *_: None)  # Only its wait.
         await client.elections.run("a", lead, ttl=600)
 
 sys.frozen = "frozen" in sys.argv
@@ -110,7 +115,10 @@ async def terminate(
     log, pipe = folder / "work", subprocess.PIPE
     environment = {**os.environ, "PYTHONUNBUFFERED": "", **variables}
     command = [*wrapper, sys.executable, "-c", LEADER, url, str(log), way]
-    with subprocess.Popen(command, stdin=pipe, stdout=pipe, env=environment) as leader:  # noqa: ASYNC220
+    # In a group of its own, it cannot take the orphans of other tests for its own.
+    with subprocess.Popen(  # noqa: ASYNC220
+        command, stdin=pipe, stdout=pipe, env=environment, process_group=0
+    ) as leader:
         try:
             await until(
                 lambda: log.exists() and log.read_text(), interval=0.02, deadline=PATIENCE_SECONDS
@@ -154,13 +162,16 @@ async def test_a_leader_resigns(member: Running, tmp_path: Path, way: str) -> No
     await check_succession(member, tmp_path, member.url, way)
 
 
-@pytest.mark.parametrize("way", ["stubborn", "earlier pool", "child"])
+@pytest.mark.parametrize(
+    "way", ["stubborn", "earlier pool", "child", "orphan", "stubborn with child"]
+)
 async def test_a_leader_whose_work_may_go_on_does_not_resign(
-    member: Running, tmp_path: Path, way: str
+    member: Running, tmp_path: Path, way: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    if way == "child" and sys.platform != "linux":
+    if way not in ("stubborn", "earlier pool") and sys.platform != "linux":
         pytest.skip("only Linux lists the children")
     await check_expiry(member, tmp_path, way)
+    assert capfd.readouterr().err.count("child process") == (way != "stubborn")
 
 
 async def test_a_term_expires_if_the_member_knows_no_wills(

@@ -2534,6 +2534,16 @@ export interface SubscriptionInfo {
   headers: Record<string, string>;
 }
 
+export interface TicketReport {
+  ticket: string;
+  state: string;
+  token: number;
+  position: number;
+  reason: string;
+  within_ms: number;
+  hand_over: number;
+}
+
 export interface TicketState {
   ticket: string;
   state: string;
@@ -2990,7 +3000,7 @@ export interface Operations {
   "elections.observe": { params: ElectionObserve; result: null; item: ElectionChange };
   "elections.proclaim": { params: ElectionProclaim; result: ElectionResult; item: never };
   "elections.resign": { params: ElectionResign; result: ElectionResult; item: never };
-  "elections.ticket": { params: ElectionTicket; result: TicketState; item: TicketState };
+  "elections.ticket": { params: ElectionTicket; result: TicketReport; item: TicketState };
   "groups.arrive": { params: GroupArrive; result: GroupState; item: never };
   "groups.follow": { params: GroupFollow; result: null; item: GroupState };
   "groups.get": { params: GroupGet; result: GroupInfo; item: never };
@@ -3040,7 +3050,7 @@ export interface Operations {
   "locks.list": { params: LockList; result: LockListResult; item: never };
   "locks.release": { params: LockRelease; result: LockReleaseResult; item: never };
   "locks.share": { params: LockShare; result: TicketState; item: never };
-  "locks.ticket": { params: LockTicket; result: TicketState; item: TicketState };
+  "locks.ticket": { params: LockTicket; result: TicketReport; item: TicketState };
   "locks.txn": { params: LockTxn; result: TxnResult; item: never };
   "members.add": { params: MemberAdd; result: MemberChangeResult; item: never };
   "members.promote": { params: MemberPromote; result: MemberChangeResult; item: never };
