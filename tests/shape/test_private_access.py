@@ -92,7 +92,7 @@ INTERFACE = [
     ),
     Allowed(
         "_internal",
-        "_link _reporter _end _set_failure _describe",
+        "_link _reporter _end _set_failure _describe _ticket",
         "This module is the interface for the agent and the CLI.",
     ),
     Allowed(SERVER, "_internal", "The agent and the CLI reach the SDK's objects only through it."),
