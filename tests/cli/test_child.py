@@ -198,6 +198,23 @@ def test_a_command_may_finish_within_the_time_of_a_hand_over(
     assert (running.ends(), successor.ends()) == (0, 0)
 
 
+@pytest.mark.parametrize(("verb", "kind"), [("lock", "lock"), ("elect", "election")])
+def test_a_hand_over_whose_successor_has_left_stops_no_command(
+    ctl: Ctl, verb: str, kind: str
+) -> None:
+    running = ctl.start(verb, "--kill-after=1s", "stays", "--", "sh", "-c", "echo works; cat")
+    running.shows("works")
+    successor = ctl.start(verb, "stays", "--", "true")
+    request = "hand-over", kind, "stays", "--within=6s", "--reason=maintenance"
+    block_until("the request", lambda: not ctl.run(*request).returncode)
+    successor.interrupt()
+    show = kind, "show", "stays", "-w", "json"
+    assert "maintenance" in ctl.ok(*show)
+    block_until("the deadline", lambda: "maintenance" not in ctl.run(*show).stdout)
+    running.process.stdin.close()
+    assert running.ends() == 0
+
+
 def test_a_step_in_its_own_group_gets_the_signal_that_ended_its_script(ctl: Ctl) -> None:
     """``timeout`` runs its command in this way."""
     running = working(ctl, "lock grouped", f"import os; os.setpgid(0, 0); {WORK}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
@@ -12,7 +13,7 @@ from coordinator.cli.child import Child, Hold, kill_delay
 from coordinator.cli.errors import CommandError
 from coordinator.cli.process_tree import POLL_SECONDS
 from coordinator_sdk._internal import ticket_of
-from coordinator_sdk.errors import OutcomeUnknown
+from coordinator_sdk.errors import CoordinatorError, OutcomeUnknown
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 KILL_MARGIN_SECONDS = 0.5
 """How long before a hand-over's deadline a command is killed; the request takes time to arrive."""
+READ_SECONDS = 0.4
+"""How long a look at the queue may delay a stop, which must still precede the deadline."""
 
 
 async def hold(
@@ -35,6 +38,7 @@ async def hold(
     announce: Callable[[], None],
     command: Sequence[str],
     environment: Mapping[str, str],
+    count_waiters: Callable[[], Awaitable[int]],
     time_limit: float | None = None,
 ) -> int | None:
     """Hold a grant until a signal or while a command runs, then release it.
@@ -47,6 +51,7 @@ async def hold(
         announce: Prints that it is held; called only without a command.
         command: The command to run; empty to wait for a signal.
         environment: Variables that describe the grant to the command.
+        count_waiters: Reads how many others wait for it.
         time_limit: Seconds after which the command is stopped.
 
     Raises:
@@ -54,7 +59,9 @@ async def hold(
     """
     name, code, reason = f"{noun} {grant.name!r}", None, ""
     if command:
-        code, reason = await _run(context, grant, name, command, environment, time_limit)
+        code, reason = await _run(
+            context, grant, name, command, environment, count_waiters, time_limit
+        )
         if grant.lost.is_set():
             end = "continued without it" if context.flags.on_lost == "ignore" else "was stopped"
             raise CommandError(f"{name} was lost, and {command[0]!r} {end}")
@@ -79,6 +86,7 @@ async def _run(
     name: str,
     command: Sequence[str],
     environment: Mapping[str, str],
+    count_waiters: Callable[[], Awaitable[int]],
     time_limit: float | None,
 ) -> tuple[int, str]:
     """Run a command to its end; return its exit code, and why it was stopped early, if it was."""
@@ -96,14 +104,21 @@ async def _run(
         nonlocal reason
         request = getattr(grant, "asked_to_leave", None)  # Permits are not handed over.
         hand_over, kill_at = 0, math.inf  # A member of 0.15.0 reports no hand-over.
+        is_awaited = True
         while request is not None and await request.wait():
             ticket = ticket_of(request)
             if ticket.hand_over != hand_over:  # Each request restarts the time.
                 hand_over, within = ticket.hand_over, ticket.within_ms / 1000 or math.inf
                 kill_at = time.monotonic() + within - KILL_MARGIN_SECONDS
-            if (left := kill_at - time.monotonic()) <= kill_after:
+                is_awaited = True
+            if is_due := kill_at - time.monotonic() <= kill_after:
+                # Without a successor, the holder stays. If the read fails, the last one counts.
+                with suppress(CoordinatorError, TimeoutError):
+                    async with asyncio.timeout(READ_SECONDS):
+                        is_awaited = await count_waiters() > 0
+            if is_due and is_awaited:
                 reason = reason or f"a hand-over was requested: {output.clean(request.reason)}"
-                await child.stop(max(left, 0))
+                await child.stop(max(kill_at - time.monotonic(), 0))
                 return
             await asyncio.sleep(POLL_SECONDS)
 

@@ -55,6 +55,11 @@ ACCEPTED = {
         join(tries=9, backoff_ms=5, backoff_max_ms=50, ack_within_ms=5000),
         join(tries=3, ack_within_ms=5000),
     ],
+    "a restart with two timeouts": [
+        join(ack_within_ms=1000),
+        join("clicks", ack_within_ms=9000),
+        join(ack_within_ms=1000),
+    ],
     "timeouts of one pattern": [join(), join(ack_within_ms=9000), join(ack_within_ms=1000)],
     "the longest timeout": [join(), join("tasks", ack_within_ms=86_400_000)],
     "a timeout in an operator's group": [operate("orders.>"), join(ack_within_ms=1000)],

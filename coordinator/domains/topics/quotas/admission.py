@@ -33,6 +33,8 @@ GROUPS_ASKED_MAX: Final = 16
 """How many groups of its topic a publish asks while the leader is late."""
 BURST_SHARE: Final = 32
 """A burst overdraws by at most the quota divided by this, so that keys keep their room."""
+BATCH_WRITES_MIN: Final = 8
+"""After this many writes, an entry that turns to another topic counts as a batch for many."""
 EXAMINED_MIN: Final = 16
 """How many messages a small publish examines to make room, since some may be in progress."""
 
@@ -176,7 +178,8 @@ def _make_room(
 ) -> bool:
     """Delete old messages of the topic, unless it is small; return whether any has gone.
 
-    A topic is not small if it exceeds the floor or the free room, or if the leader is cutting it.
+    A topic is not small if it exceeds the floor or the free room, if the leader is cutting it, or
+    if it is one of many in a batch that overdraws the quota.
     """
     namespace, topic = command.namespace, command.topic
     stored, messages = _measure(txn, command, record)
@@ -184,9 +187,11 @@ def _make_room(
     floor = gauge.limit // records.FLOOR_SHARE
     spare, oldest = stored * (used - floor) // used if used > floor else 0, []
     is_being_cut = record.removed_by_quota and record.first_sequence > record.aged + 1
-    if used > (
-        0 if is_being_cut else max(gauge.limit - gauge.used, gauge.limit // records.SMALL_SHARE)
-    ):
+    is_one_of_many = (
+        gauge.used >= gauge.limit and txn.writes >= BATCH_WRITES_MIN and _is_first(txn, command)
+    )
+    small = max(gauge.limit - gauge.used, gauge.limit // records.SMALL_SHARE)
+    if used > (0 if is_being_cut or is_one_of_many else small):
         spare = max(spare, size + OVERHEAD_BYTES)  # The message takes the place of an equal one.
     if not spare:
         return False
@@ -196,6 +201,12 @@ def _make_room(
             break
         oldest.append(message)
     return cut(txn, namespace, topic, record, oldest, size if gauge.unit == "bytes" else 0)
+
+
+def _is_first(txn: DomainTxn, command: TopicPublish) -> bool:
+    """Return whether a message is the first of this entry for its topic."""
+    last = model.last_message(txn, command.namespace, command.topic, 0)
+    return last is None or last.mod_revision < txn.revision
 
 
 def _measure(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord) -> tuple[int, int]:

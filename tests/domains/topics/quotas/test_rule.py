@@ -244,6 +244,15 @@ def test_a_burst_over_small_topics_harms_neither_a_small_neighbor_nor_keys(shop)
     assert (shop.fill(10, "readings.{}"), shop.kept("orders")) == (10, 4)
 
 
+def test_batches_for_many_small_topics_never_stop_while_the_leader_is_late(shop):
+    shop.is_leader_prompt = False
+    shop.fill(4, "orders")
+    drafts = [MessageDraft(f"readings.{number}", bytes(300)) for number in range(100)]
+    for _ in range(10):
+        shop.apply(TopicPublishMany(NS, drafts))
+    assert (shop.kept("orders"), shop.used_share < 1.05) == (4, True)
+
+
 def test_the_largest_topics_shrink_first(limited):
     for topic, count in (("a", 40), ("b", 200), ("c", 200)):
         limited.fill(count, topic)
