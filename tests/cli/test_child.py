@@ -198,6 +198,7 @@ def test_a_command_may_finish_within_the_time_of_a_hand_over(
     assert (running.ends(), successor.ends()) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("verb", "kind"), [("lock", "lock"), ("elect", "election")])
 def test_a_hand_over_whose_successor_has_left_stops_no_command(
     ctl: Ctl, verb: str, kind: str

@@ -178,7 +178,7 @@ async def test_coredns_resolves_registered_services(tmp_path: Path, repository: 
         assert await dns.ask(f"far.{name}", "CNAME") == (0, [])
         assert await dns.ask(f"far.{name}", "A") == (0, ["10.0.0.9"])
         assert await dns.ask(f"far.{name}", "SRV") == (0, [(83, "db.other")])
-        await register("far", status="critical")
+        await register("far", port=0, status="critical")
 
         await register("one", address="10.0.0.5", status="draining")
         assert await dns.ask(name, "A") == (0, ["10.0.0.6"])

@@ -9,15 +9,23 @@ from typing import Any
 import pytest
 
 from coordinator.api.login.caller import Caller
+from coordinator.api.reading import NowView
 from coordinator.api.registry import Change
+from coordinator.domains.topics import model
 from coordinator.state.machine.machine import Machine
 from coordinator.state.quotas.accounts import Account
 from coordinator.state.quotas.usage import UsageTable
 from coordinator.testing import EmbeddedMember
 from coordinator_sdk.errors import CoordinatorError, Internal, InvalidRequest, NoSpace
 from coordinator_sdk.protocol import auth
-from coordinator_sdk.protocol.consumers import GivenBack, MessageSettle, MessagesTaken
+from coordinator_sdk.protocol.consumers import (
+    GivenBack,
+    MessageComplete,
+    MessageSettle,
+    MessagesTaken,
+)
 from coordinator_sdk.protocol.kv import Put
+from coordinator_sdk.protocol.publishing import TopicPublishMany
 from coordinator_sdk.protocol.quotas import QuotaPut
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
@@ -132,11 +140,23 @@ class Tenant:
         self.counts.update(machine.usage.namespaces[NAMESPACE].kinds.keys())
 
 
-def limit_for(entry: Any, limit: int, messages: int, adds_messages: bool) -> int:
-    """Return the usage that stops an entry, by the manual's rule for the room beside messages."""
-    if adds_messages and not isinstance(entry, MessageSettle):
-        return limit
-    return (limit if adds_messages else max(limit, messages)) + min(messages, limit // 16)
+def limit_for(limit: int, messages: int, adds_messages: bool, may_overdraw: bool) -> int:
+    """Return the usage that stops an entry, by the manual's rules for a full quota."""
+    for_messages = limit + limit // 8 * may_overdraw  # Dead letters may use this too.
+    for_others = max(limit, messages) + min(messages, limit // 16)
+    return for_messages if adds_messages else max(for_messages, for_others)
+
+
+def may_overdraw(machine: Machine, body: Any) -> bool:
+    """Return whether an entry settles messages, or publishes only to existing default topics."""
+    if isinstance(body, MessageSettle | MessageComplete):
+        return True
+    drafts = body.messages if isinstance(body, TopicPublishMany) else [body]
+    view = NowView(machine.keyspace)
+    return isinstance(body, TopicPublish | TopicPublishMany) and all(
+        (record := model.read_topic(view, NAMESPACE, each.topic)) and record.has_default_retention
+        for each in drafts
+    )
 
 
 def usage_of(account: Account, titles: Iterable[str], unit: str) -> int:
@@ -156,12 +176,13 @@ async def overdrafts(folder: Path, seed: int, rounds: int, monkeypatch: Any) -> 
         totals = {unit: getattr(account, unit) for unit in limits}
         messages = {unit: usage_of(account, MESSAGES, unit) for unit in limits}
         published = usage_of(account, PUBLISHED, "bytes")
+        body = machine.codec.decode(entry.data).body if entry.data else None
+        is_allowed = may_overdraw(machine, body)
         applied = apply(machine, entry)
         adds_messages = usage_of(account, PUBLISHED, "bytes") > published
         for unit, limit in limits.items():
             if getattr(account, unit) > totals[unit] >= limit:
-                body = machine.codec.decode(entry.data).body
-                if totals[unit] >= limit_for(body, limit, messages[unit], adds_messages):
+                if totals[unit] >= limit_for(limit, messages[unit], adds_messages, is_allowed):
                     found.append(repr(body)[:300])
         return applied
 

@@ -28,6 +28,7 @@ MADE_BY_THE_SDK = {
     "Consumer",
     "Questions",
     "ReceivedMessage",
+    "ScheduledRun",
     "ServiceTransport",
     "SyncServiceTransport",
 }

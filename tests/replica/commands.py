@@ -149,4 +149,7 @@ def a_struct(kind: type[Struct], random: Random, depth: int = 2) -> Any:
     for name, hint, default in _fields(kind):
         is_default = default is not NODEFAULT and random.random() < 0.5
         values[name] = default if is_default else anything(hint, random, max(depth, 0))
-    return kind(**values)
+    try:
+        return kind(**values)
+    except ValueError:  # Decoding would refuse these values too.
+        return a_struct(kind, random, depth)

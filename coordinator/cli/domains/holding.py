@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
@@ -26,8 +25,8 @@ if TYPE_CHECKING:
 
 KILL_MARGIN_SECONDS = 0.5
 """How long before a hand-over's deadline a command is killed; the request takes time to arrive."""
-READ_SECONDS = 0.4
-"""How long a look at the queue may delay a stop, which must still precede the deadline."""
+READ_SECONDS = 0.5
+"""How long it may take to read whether a successor still waits."""
 
 
 async def hold(
@@ -104,21 +103,15 @@ async def _run(
         nonlocal reason
         request = getattr(grant, "asked_to_leave", None)  # Permits are not handed over.
         hand_over, kill_at = 0, math.inf  # A member of 0.15.0 reports no hand-over.
-        is_awaited = True
         while request is not None and await request.wait():
             ticket = ticket_of(request)
             if ticket.hand_over != hand_over:  # Each request restarts the time.
                 hand_over, within = ticket.hand_over, ticket.within_ms / 1000 or math.inf
                 kill_at = time.monotonic() + within - KILL_MARGIN_SECONDS
-                is_awaited = True
-            if is_due := kill_at - time.monotonic() <= kill_after:
-                # Without a successor, the holder stays. If the read fails, the last one counts.
-                with suppress(CoordinatorError, TimeoutError):
-                    async with asyncio.timeout(READ_SECONDS):
-                        is_awaited = await count_waiters() > 0
-            if is_due and is_awaited:
+            is_due = kill_at - time.monotonic() <= kill_after + READ_SECONDS
+            if is_due and await _is_awaited(count_waiters):
                 reason = reason or f"a hand-over was requested: {output.clean(request.reason)}"
-                await child.stop(max(kill_at - time.monotonic(), 0))
+                await child.stop(max(min(kill_at - time.monotonic(), kill_after), 0))
                 return
             await asyncio.sleep(POLL_SECONDS)
 
@@ -138,6 +131,15 @@ async def _run(
         finally:
             for task in tasks:
                 task.cancel()
+
+
+async def _is_awaited(count_waiters: Callable[[], Awaitable[int]]) -> bool:
+    """Return whether a successor may be waiting; without one, a hand-over lets the holder stay."""
+    try:
+        async with asyncio.timeout(READ_SECONDS):
+            return await count_waiters() > 0
+    except (CoordinatorError, TimeoutError):
+        return True
 
 
 async def wait_for_signal(

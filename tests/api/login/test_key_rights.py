@@ -12,7 +12,8 @@ _ADMIN = {"domain": {"action": "auth:admin"}}
 
 
 async def _key(made: Guarded, user: str, role: str = "") -> tuple[str, str]:
-    answer = await made.request("POST", "/v1/api-keys", {"user": user, "role": role})
+    body = {"user": user} | ({"role": role} if role else {})
+    answer = await made.request("POST", "/v1/api-keys", body)
     assert answer.status == 201, answer.body
     return answer.json["key"], answer.json["secret"]
 

@@ -55,11 +55,6 @@ ACCEPTED = {
         join(tries=9, backoff_ms=5, backoff_max_ms=50, ack_within_ms=5000),
         join(tries=3, ack_within_ms=5000),
     ],
-    "a restart with two timeouts": [
-        join(ack_within_ms=1000),
-        join("clicks", ack_within_ms=9000),
-        join(ack_within_ms=1000),
-    ],
     "timeouts of one pattern": [join(), join(ack_within_ms=9000), join(ack_within_ms=1000)],
     "the longest timeout": [join(), join("tasks", ack_within_ms=86_400_000)],
     "a timeout in an operator's group": [operate("orders.>"), join(ack_within_ms=1000)],
@@ -107,6 +102,14 @@ def test_other_joins_get_what_they_declare(requests: list[Request]) -> None:
         shop.set(**request)
         for name in request.keys() & records.SETTINGS.keys():
             assert getattr(shop.group, name) == request[name]
+
+
+def test_a_restart_with_a_shorter_timeout_keeps_that_of_the_other_pattern() -> None:
+    shop = Billing()
+    for request in (join(ack_within_ms=1000), join("clicks", ack_within_ms=9000)) * 2:
+        shop.set(**request)
+    shop.set(**join(ack_within_ms=1000))
+    assert shop.group.ack_within_ms == 9000
 
 
 def test_a_rewound_group_accepts_a_pattern_with_any_start() -> None:

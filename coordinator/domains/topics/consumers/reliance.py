@@ -52,9 +52,7 @@ def check_join(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> None:
         problem = "hold: {} holds the messages of other patterns; omit `hold=False`"
     elif command.hold is None and "hold" in group.declared and patterns != [pattern]:
         problem = "hold: {} has a consumer with `hold=False`, so it may lose messages; pass `hold`"
-    elif _shortens_timeout(group, command, pattern) and set(records.active_patterns(group)) - {
-        pattern
-    }:
+    elif _shortens_timeout(group, command) and not keeps_timeout(group, command):
         problem = "ack_within: {} gives its other patterns more time; pass `time_limit` instead"
     elif pattern not in patterns and _starts_earlier(group, command):
         problem = "start: {} began later than this consumer asks; pass the same `start`, rewind it"
@@ -67,17 +65,27 @@ def check_join(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> None:
     )
 
 
-def _shortens_timeout(group: ConsumerGroupRecord, command: ConsumerGroupSet, pattern: str) -> bool:
-    """Return whether a join leaves earlier consumers less time; by default they have no limit.
+def _shortens_timeout(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> bool:
+    """Return whether a join leaves other patterns less time; by default they have no limit."""
+    others = set(records.active_patterns(group)) - {
+        command.pattern or records.default_pattern(group)
+    }
+    if command.ack_within_ms is None or "pattern" not in group.declared or not others:
+        return False
+    return command.ack_within_ms < (group.ack_within_ms if _is_timed(group) else UNTIMED_MS)
 
-    A pattern that the group has may change an existing limit, or a restart or rollback would fail.
+
+def _is_timed(group: ConsumerGroupRecord) -> bool:
+    return group.is_timed or group.ack_within_ms != DEFAULT_ACK_WITHIN_MS
+
+
+def keeps_timeout(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> bool:
+    """Return whether a join is accepted with the group's longer timeout in place of its own.
+
+    That applies to a pattern that the group already has, because a restart must not fail.
     """
-    if command.ack_within_ms is None or "pattern" not in group.declared:
-        return False
-    is_timed = group.is_timed or group.ack_within_ms != DEFAULT_ACK_WITHIN_MS
-    if is_timed and pattern in records.patterns_of(group):
-        return False
-    return command.ack_within_ms < (group.ack_within_ms if is_timed else UNTIMED_MS)
+    is_known = not command.pattern or command.pattern in records.patterns_of(group)
+    return is_known and _is_timed(group) and _shortens_timeout(group, command)
 
 
 def _starts_earlier(group: ConsumerGroupRecord, command: ConsumerGroupSet) -> bool:

@@ -198,4 +198,5 @@ class QuotaDuty:
 def _trigger(gauge: Gauge, level: int, useful: int) -> int:
     """Return the usage at which to survey again: when that is useful, but well before the level."""
     worthwhile = max(useful, gauge.used + (gauge.limit - gauge.used) // 8)
-    return max(min(worthwhile, (gauge.used + level) // 2), gauge.used + 1)
+    halfway = (gauge.used + level) // 2 if level > gauge.used else gauge.used + gauge.limit // 128
+    return max(min(worthwhile, halfway), gauge.used + 1)

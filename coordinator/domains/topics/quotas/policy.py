@@ -96,7 +96,7 @@ def run(
         _level(gauge, each.surplus if each is cutting else 0)
         for gauge, each in zip(before, shares, strict=False)
     ]
-    levels = levels if marks or any(levels) else []
+    levels = levels if marks or (survey.topics and any(levels)) else []
     if levels != records.read_levels(view, scope):
         yield QuotaSurveyed(scope, levels)
     if cutting is not None and cutting.surplus:
