@@ -27,6 +27,8 @@ TOPICS = 20_000
 PAYLOAD = bytes(2000)
 REFUSALS_PER_SECOND = 1000
 SECONDS = 20
+SURVEY_SECONDS = 3
+"""A refusal that outlasts this is not one of those while the leader is late."""
 
 
 async def _loads(driver: Driver) -> Loads:
@@ -45,10 +47,15 @@ async def _loads(driver: Driver) -> Loads:
 
     async def fill() -> None:
         await driver.ask(ConsumerGroupSet(NAMESPACE, "archive", "readings.>", "latest"))
-        with contextlib.suppress(NoSpace):
-            for batch in islice(batches, 2 * quotas_worth):
+        for number, batch in enumerate(islice(batches, 2 * quotas_worth)):
+            try:
                 await driver.ask(batch)
-            raise AssertionError("the backlog was never refused")
+            except NoSpace:
+                print(f"refused after {number / quotas_worth:.0%} of the quota", flush=True)
+                await asyncio.sleep(SURVEY_SECONDS)
+                if await _is_refused(driver, next(names)):
+                    return
+        raise AssertionError("the backlog was never refused")
 
     yield f"On three members, fill the quota with a backlog in {topics:,} topics", fill()
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
 
 STEPS_PER_SLICE: Final = 200
-URGENT_STEPS_PER_SLICE: Final = 1500
+URGENT_STEPS_PER_SLICE: Final = 1200
 """The same while publishers are using up the room, so that the survey gets as much time as they."""
 SLICE_PAUSE_SECONDS: Final = 0.001
 IN_FLIGHT_MAX: Final = 4
@@ -137,13 +137,12 @@ class QuotaDuty:
         self._running.append(scope)
 
     def _work(self) -> None:
-        """Do a slice of the surveys, which take turns."""
-        for _ in range(len(self._running)):
+        """Do a slice of the surveys, which take turns, unless they are pausing after one."""
+        for _ in range(0 if self._is_scheduled else len(self._running)):
             self._running.rotate(-1)
             if self._advance(self._running[-1]):
-                if not self._is_scheduled:
-                    self._is_scheduled = True
-                    asyncio.get_running_loop().call_later(SLICE_PAUSE_SECONDS, self._after_pause)
+                self._is_scheduled = True
+                asyncio.get_running_loop().call_later(SLICE_PAUSE_SECONDS, self._after_pause)
                 return
 
     def _after_pause(self) -> None:
