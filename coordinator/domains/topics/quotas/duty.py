@@ -158,8 +158,7 @@ class QuotaDuty:
         node, watch = self._node, self._watches[scope]
         if watch.in_flight and node.replica.now_ms > watch.proposed_ms + RETRY_MS:
             watch.in_flight = 0  # They were dropped on their way into the log.
-        changes = zip(watch.began_at, node.machine.gauges(scope), strict=False)
-        is_urgent = any(now.used - then.used > now.limit // 128 for then, now in changes)
+        is_urgent = _has_risen(watch.began_at, node.machine.gauges(scope))
         for _ in range(URGENT_STEPS_PER_SLICE if is_urgent else STEPS_PER_SLICE):
             if watch.in_flight >= (1 if watch.steps is None else IN_FLIGHT_MAX):
                 return False
@@ -191,7 +190,15 @@ class QuotaDuty:
         levels = records.surveyed_levels(NowView(self._node.keyspace), scope, gauges)
         watch.triggers = list(map(_trigger, gauges, levels, watch.triggers))
         pause_ms = max(INTERVAL_MS, INTERVAL_MS_PER_STEP * watch.steps_done)
+        if _has_risen(watch.began_at, gauges):  # Publishers may be refused until the next survey.
+            watch.gauges, pause_ms = None, 0
         watch.next_ms = self._node.replica.now_ms + pause_ms
+
+
+def _has_risen(before: list[Gauge], after: list[Gauge]) -> bool:
+    """Return whether publishers are outrunning a survey."""
+    changes = zip(before, after, strict=False)
+    return any(now.used - then.used > now.limit // 128 for then, now in changes)
 
 
 def _trigger(gauge: Gauge, level: int, useful: int) -> int:

@@ -7,7 +7,7 @@ import pytest
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import records as groups
-from coordinator.domains.topics.quotas import records
+from coordinator.domains.topics.quotas import policy, records
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.errors import NoSpace, TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupRemove, ConsumerGroupSet
@@ -60,6 +60,31 @@ def test_the_leader_surveys_again_before_the_usage_reaches_the_surveyed_level():
             node = members.leader()
             gauges = node.machine.gauges(NS)
             assert gauges[0].used <= records.surveyed_levels(NowView(node.keyspace), NS, gauges)[0]
+
+    play(scene)
+
+
+def test_a_survey_that_publishers_have_outrun_is_repeated_without_a_pause(monkeypatch):
+    starts, run = [], policy.run
+
+    async def scene(members):
+        node = members.leader()
+
+        def long_survey(*arguments):
+            starts.append(node.replica.now_ms)
+            triggers = yield from run(*arguments)
+            if len(starts) == 1:
+                yield from [None] * 40_000
+            return triggers
+
+        for command in (QuotaPut(NS, "", QUOTA), QuotaPut(NS, "shop/")):
+            await node.execute(command)
+        monkeypatch.setattr(policy, "run", long_survey)
+        await node.execute(Put(b"shop/large", bytes(QUOTA * 8 // 10)))
+        await members.until(lambda: starts)
+        assert await publish(members, "logs", 3) == 3
+        await members.until(lambda: len(starts) > 1)
+        assert starts[1] - starts[0] < 5000
 
     play(scene)
 
