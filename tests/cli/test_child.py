@@ -15,6 +15,8 @@ import pytest
 
 from coordinator.cli import process_tree
 from coordinator.cli.child import Child
+from coordinator.cli.domains.holding import may_be_awaited
+from coordinator_sdk import Unavailable
 from tests.support.ctl import Ctl, Running, environment
 from tests.support.waiting import block_until
 
@@ -214,6 +216,18 @@ def test_a_hand_over_whose_successor_has_left_stops_no_command(
     block_until("the deadline", lambda: "maintenance" not in ctl.run(*show).stdout)
     running.process.stdin.close()
     assert running.ends() == 0
+
+
+@pytest.mark.parametrize(
+    ("was_awaited", "seconds_left", "stops"), [(True, 5, True), (False, 5, False), (False, 1, True)]
+)
+async def test_a_failed_read_stops_a_command_only_if_a_successor_may_be_next(
+    was_awaited, seconds_left, stops
+):
+    async def count_waiters():
+        raise Unavailable("there is no leader")
+
+    assert await may_be_awaited(count_waiters, was_awaited, seconds_left) is stops
 
 
 def test_a_step_in_its_own_group_gets_the_signal_that_ended_its_script(ctl: Ctl) -> None:

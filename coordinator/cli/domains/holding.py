@@ -103,16 +103,18 @@ async def _run(
         nonlocal reason
         request = getattr(grant, "asked_to_leave", None)  # Permits are not handed over.
         hand_over, kill_at = 0, math.inf  # A member of 0.15.0 reports no hand-over.
+        is_awaited = True
         while request is not None and await request.wait():
             ticket = ticket_of(request)
             if ticket.hand_over != hand_over:  # Each request restarts the time.
                 hand_over, within = ticket.hand_over, ticket.within_ms / 1000 or math.inf
                 kill_at = time.monotonic() + within - KILL_MARGIN_SECONDS
-            is_due = kill_at - time.monotonic() <= kill_after + READ_SECONDS
-            if is_due and await _is_awaited(count_waiters):
-                reason = reason or f"a hand-over was requested: {output.clean(request.reason)}"
-                await child.stop(max(min(kill_at - time.monotonic(), kill_after), 0))
-                return
+                is_awaited = True
+            if (left := kill_at - time.monotonic()) <= kill_after + READ_SECONDS:
+                if is_awaited := await may_be_awaited(count_waiters, is_awaited, left):
+                    reason = reason or f"a hand-over was requested: {output.clean(request.reason)}"
+                    await child.stop(max(min(kill_at - time.monotonic(), kill_after), 0))
+                    return
             await asyncio.sleep(POLL_SECONDS)
 
     hold = Hold(
@@ -133,13 +135,18 @@ async def _run(
                 task.cancel()
 
 
-async def _is_awaited(count_waiters: Callable[[], Awaitable[int]]) -> bool:
-    """Return whether a successor may be waiting; without one, a hand-over lets the holder stay."""
+async def may_be_awaited(
+    count_waiters: Callable[[], Awaitable[int]], was_awaited: bool, seconds_left: float
+) -> bool:
+    """Return whether a successor may be waiting; without one, a hand-over lets the holder stay.
+
+    A failed read repeats the previous answer, as long as there is time for another read.
+    """
     try:
         async with asyncio.timeout(READ_SECONDS):
             return await count_waiters() > 0
     except (CoordinatorError, TimeoutError):
-        return True
+        return was_awaited or seconds_left <= 3 * READ_SECONDS
 
 
 async def wait_for_signal(
