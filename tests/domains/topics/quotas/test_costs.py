@@ -50,6 +50,7 @@ def costs(quota, topics, groups):
     found = {"refusal before the survey": steps_of(partial(refuse, shop, "clicks", NoSpace))}
     found["publish that makes room"] = steps_of(partial(shop.publish, "logs", 100_000))
     shop.lead()
+    shop.fill(1000, "readings.0", 100_000)  # The leader's cuts may have made room for more.
     with suppress(TopicFull):
         shop.publish("full")
     shop.lead()
