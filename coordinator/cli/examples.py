@@ -51,6 +51,8 @@ semaphore force-release downloads 3883 --reason 'its host hangs'
 run orders --port 8001 -- uvicorn orders:app --port 8001
 service ls
 service show orders
+service owner chat rooms lobby
+service leader orders orders/send_outbox
 service watch orders
 service register orders 10.0.0.5:8001 --tag blue -- ./orders --port 8001
 service register billing-db 10.0.0.9:5432 --permanent

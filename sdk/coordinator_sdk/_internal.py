@@ -17,6 +17,7 @@ from .cluster._backup_download import Download as Download
 if TYPE_CHECKING:
     from ._connection.connection import ClusterConnection
     from ._parts.reader import Reader
+    from ._workers.own_instances import OwnInstances
     from .client import Client
     from .protocol.services import ServiceItem
     from .services._watch_stream import NamespaceStream as NamespaceStream
@@ -78,6 +79,11 @@ def mark_lost(session: Session, reason: str) -> None:
 def set_failure(served: ServedPort, check: str, reason: str) -> None:
     """Record why a further check of a port fails; an empty reason means that it passes."""
     served._set_failure(check, reason)
+
+
+def instances_of(served: ServedPort) -> OwnInstances:
+    """Return what the client of a port knows about its instances."""
+    return served._client._link.workers.instances
 
 
 def describe(served: ServedPort, **fields: Any) -> None:

@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from ._base.arguments import Bytes, Duration, to_bytes
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
+from ._base.targets import target_in
 from ._base.unused_warnings import warn_if_unused
 from ._base.work import Work
 from ._connection.client_stream import ClientStream
 from ._grants.campaigns import Campaign
-from ._grants.handover import HandsOver, Replaceable
+from ._grants.handover import HandsOver
+from ._grants.serving import Serving, admitted
 from ._parts.reader import Reader, Receives
 from .errors import Compacted, CoordinatorError, LeadershipLost, NotHeld
+from .protocol._owners import LEADER
 from .protocol.elections import (
     ElectionCampaign,
     ElectionCancel,
@@ -32,6 +35,7 @@ from .sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from contextlib import AbstractAsyncContextManager
 
     from msgspec import Raw
 
@@ -44,7 +48,7 @@ __all__ = ["ElectionWatch", "Elections", "Leadership"]
 _T = TypeVar("_T")
 
 
-class Leadership(Replaceable):
+class Leadership(Serving):
     """A term of leadership; created by `Elections.lead`.
 
     Use it in ``async with``: the process campaigns on entry, leads in the body, and resigns on
@@ -69,6 +73,10 @@ class Leadership(Replaceable):
     _cancel_request = ElectionCancel
     _ticket_request = ElectionTicket
     _value = b""
+
+    @property
+    def _place(self) -> tuple[str, int, int]:
+        return LEADER + self.name, 1, 0
 
     @property
     def value(self) -> bytes:
@@ -288,6 +296,16 @@ class Elections(HandsOver[ElectionInfo]):
         with campaign.workers.campaigning(campaign):
             result: _T = await campaign.run()
         return result
+
+    def term(self, name: str) -> AbstractAsyncContextManager[Leadership]:
+        """Give a route the term that this process serves, and keep it until the block ends.
+
+        It is to `Leadership.serve` and `to_leader` what `Groups.part` is to shards.
+
+        Raises:
+            Misdirected: This process does not serve the election.
+        """
+        return admitted(self._link, target_in(LEADER, name))
 
     def _settle(self) -> None:
         for campaign in self._link.workers.campaigns.copy():

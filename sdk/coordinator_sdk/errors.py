@@ -54,6 +54,7 @@ The tree is ordered by the question a caller asks first: *did it happen?*
        ├─ Stale                      the local copy is older than `max_age`
        ├─ UnreadableConfig           the document does not fit the program's type
        ├─ NoInstance                 no instance of the service can take calls
+       ├─ Misdirected           421  this process does not serve the part or term
        └─ ClientClosed
 
 Every class has a stable ``code``, which is sent over the wire; `error_from_wire` rebuilds the same
@@ -92,6 +93,7 @@ __all__ = [
     "LockLost",
     "MembershipLost",
     "MessageLost",
+    "Misdirected",
     "NoInstance",
     "NoLeader",
     "NoSpace",
@@ -357,6 +359,12 @@ class UnreadableConfig(ClientError, code="unreadable_config"):
 
 class NoInstance(ClientError, code="no_instance"):
     """No service instance is available; the error message gives the reason for each instance."""
+
+
+class Misdirected(ClientError, code="misdirected", http=421):
+    """This process does not serve the key's part or the term; respond with 421 and ``headers``."""
+
+    headers: dict[str, str]
 
 
 class ClientClosed(ClientError, code="client_closed"):

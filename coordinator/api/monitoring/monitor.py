@@ -140,7 +140,7 @@ class Monitor:
         )
         metrics.gauge(
             "coordinator_objects_vanished",
-            "Services and elections whose last instance or candidate has recently expired.",
+            "Services, elections and shards whose last process has recently expired.",
             lambda: by_label(
                 "domain", {scan.domain: scan.count(scan.vanished_kind) for scan in self._vanishing}
             ),

@@ -46,6 +46,8 @@ class Reports:
         self.folder = ""
         self.environment = {SOCKET_VARIABLE: ""}  # An outer command's socket must not be inherited.
         self._served = served
+        self._instances = _internal.instances_of(served)
+        self._instances.on_status.add(self._send_status)
         self._service = service
         self._flags = flags
         self._options: dict[str, Any] = {}
@@ -54,6 +56,7 @@ class Reports:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reports[writer] = None
+        self._send_status()
         try:
             while (line := await reader.readline()).endswith(b"\n"):
                 report = _decode(line)
@@ -69,6 +72,12 @@ class Reports:
             del self._reports[writer]
             writer.close()
             self._update_health()
+
+    def _send_status(self) -> None:
+        """Tell the processes whether to hand their parts over."""
+        for writer in self._reports:
+            if not writer.is_closing():
+                writer.write(f"{self._instances.status_of(self._served.registration)}\n".encode())
 
     def _update_health(self) -> None:
         """Fail if any ready process does, or none is ready; without processes, change nothing."""

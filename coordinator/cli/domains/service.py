@@ -15,10 +15,11 @@ from coordinator.cli.domains.unknown_names import hinted
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, pairs, seconds
 from coordinator.wire.addresses import with_port
+from coordinator_sdk import _internal
 from coordinator_sdk._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES
 from coordinator_sdk.errors import CoordinatorError, NotFound
 from coordinator_sdk.probes import Grpc, Http, Https, Tcp
-from coordinator_sdk.protocol.services import DRAINING, MAINTENANCE, PASSING, STATUSES
+from coordinator_sdk.protocol.services import DRAINING, MAINTENANCE, PASSING, STATUSES, ServiceOwner
 from coordinator_sdk.web import SERVICE_VARIABLE
 from coordinator_sdk.web._run_channel import NAMESPACE_VARIABLE
 
@@ -42,6 +43,10 @@ def add(command_set: CommandSet) -> None:
     listing.tabular(group.command("ls", ls, "[prefix]", "list the services"))
     summary = "list a service's instances, regardless of status"
     listing.tabular(group.command("show", show, "<name>", summary))
+    summary = "print the address of the instance that serves a key"
+    group.command("owner", owner, "<name> <shards> <key>", summary)
+    summary = "print the address of the instance that leads an election"
+    group.command("leader", leader, "<name> <election>", summary)
     for name, wanted, summary in (
         ("drain", DRAINING, "stop sending traffic to an instance before it shuts down"),
         ("maintenance", MAINTENANCE, "temporarily stop sending traffic to an instance"),
@@ -173,6 +178,23 @@ async def show(context: Context) -> None:
             for instance in instances
         ]
         tables.show(context, TITLES, rows, instances)
+
+
+async def owner(context: Context) -> None:
+    """Print the address of a key's owner."""
+    await _print_owner(context, ServiceOwner(context.namespace, *context.arguments(3, 3)))
+
+
+async def leader(context: Context) -> None:
+    """Print the address of a leader."""
+    name, election = context.arguments(2, 2)
+    await _print_owner(context, ServiceOwner(context.namespace, name, leader=election))
+
+
+async def _print_owner(context: Context, request: ServiceOwner) -> None:
+    async with context.client() as client:
+        instance = await _internal.connection_of(client).call(request)
+    output.answer(context, instance, output.clean(with_port(instance.address, instance.port)))
 
 
 def status(instance: Instance) -> str:

@@ -16,6 +16,7 @@ from coordinator.api.states import follow_state
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.groups import model
 from coordinator.domains.groups.commands import DOMAIN
+from coordinator.domains.groups.findings import EVENTS
 from coordinator.domains.groups.views import VIEW
 from coordinator.state.machine.namespaces.records import removal_key
 from coordinator_sdk import errors
@@ -147,4 +148,5 @@ API = DomainApi(
     },
     tallies=(partial(GrantTally, "groups", has_queues=False),),
     searchable_kinds=("group", "holder"),
+    events=EVENTS,
 )

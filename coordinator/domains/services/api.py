@@ -15,7 +15,7 @@ from coordinator.api.field_rules import (
 from coordinator.api.http.routes import HISTORY_ERRORS
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange
-from coordinator.api.registry import Change, ListQuery, Live, chosen_id
+from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
 from coordinator.api.route import Route, StreamPosition
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.services import heartbeats, history, model, targets
@@ -44,6 +44,7 @@ from coordinator_sdk.protocol.services import (
     ServiceDiscover,
     ServiceHistory,
     ServiceList,
+    ServiceOwner,
     ServiceRegister,
     ServiceSetStatus,
     ServiceSnapshot,
@@ -91,6 +92,13 @@ def _check_discover(request: ServiceDiscover) -> None:
         version_filter(request.version)
     except ValueError as error:
         raise invalid("version", str(error)) from None
+
+
+def _check_owner(request: ServiceOwner) -> None:
+    if bool(request.shards) == bool(request.leader):
+        raise invalid("shards", "pass either shards and key, or leader")
+    if bool(request.shards) != bool(request.key):
+        raise invalid("key", "is required with shards, and does not apply to leader")
 
 
 def _check_history(request: ServiceHistory) -> None:
@@ -185,6 +193,20 @@ API = DomainApi(
                 },
             ),
             named_by="instance",
+        ),
+        ServiceOwner: Query(
+            model.owner,
+            _check_owner,
+            route=Route(
+                "GET /services/{service:path}/owner",
+                "Find the instance that serves a key, or that leads an election",
+                raises=(errors.NotFound,),
+                descriptions={
+                    "shards": "Name of the shards; requires `key`.",
+                    "key": "The key whose owner is wanted.",
+                    "leader": "Name of the election, instead of `shards` and `key`.",
+                },
+            ),
         ),
         ServiceList: ListQuery(
             model.summaries,

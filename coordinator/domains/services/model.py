@@ -21,11 +21,13 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from coordinator.state.domain import ListableRecords
+from coordinator.state.domain import ListableRecords, Records
 from coordinator.wire import systemkey
 from coordinator.wire.addresses import with_port
 from coordinator.wire.records import record_encoder
+from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol._filters import instance_filter
+from coordinator_sdk.protocol._owners import LEADER, SHARDS, Target
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue
 from coordinator_sdk.protocol.services import (
     CRITICAL,
@@ -36,6 +38,7 @@ from coordinator_sdk.protocol.services import (
     ServiceChange,
     ServiceDiscover,
     ServiceList,
+    ServiceOwner,
     ServiceSummary,
     ServiceWatch,
     StatusSources,
@@ -184,6 +187,21 @@ def discover(records: ListableRecords, query: ServiceDiscover) -> Iterator[list[
         start = max(start, instances(query.namespace, query.service, query.page)[1])
     for chunk in records.chunks(start, end):
         yield [instance for instance in map(instance_view, chunk) if accepts(instance)]
+
+
+def owner(records: Records, query: ServiceOwner) -> Instance:
+    """Return the instance that announces a key's part, or a term.
+
+    Raises:
+        NotFound: None does.
+    """
+    claim = SHARDS + query.shards if query.shards else LEADER + query.leader
+    target = Target(claim, query.key.encode())
+    listed = records.scan(*instances(query.namespace, query.service))
+    mentioning = [record for record in listed if claim.encode() in record.value]
+    if owners := target.owners(map(instance_view, mentioning)):
+        return owners[0]
+    raise NotFound(f"no instance of service {query.service!r} is {target}", service=query.service)
 
 
 def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[ServiceSummary]]:

@@ -7,12 +7,15 @@ import socket
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 from urllib.parse import urlsplit
 
+from .._base.targets import MISDIRECTED, header_of
 from .._connection.clock import now
+from ..errors import Misdirected, NoInstance
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from ..picker import Pick, Picker
+    from ..protocol._owners import Target
 
 T = TypeVar("T")
 
@@ -21,7 +24,9 @@ TRIES_MAX: Final = 5
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 """Methods that change nothing, so that a request may be repeated."""
 PICK_AGAIN_SECONDS: Final = 0.01
-"""The pause while a picker finds out why the last instances left."""
+"""The pause while a picker finds out why the last instances left, or waits for an owner."""
+SAME_OWNER_SECONDS_MAX: Final = 1.0
+"""The longest pause before an owner that has refused or failed is tried again."""
 
 
 def is_service_name(host: str) -> bool:
@@ -68,23 +73,34 @@ class Attempts:
         method: The request's method.
         is_replayable: Whether its body can be sent twice.
         timeout: How many seconds it may wait for the instances to be known; None for no limit.
+        target: What it is addressed to, if anything. It then waits for an owner within ``timeout``.
 
     Attributes:
         has_timed_out: Whether any attempt has timed out.
     """
 
     def __init__(
-        self, picker: Picker, method: str, *, is_replayable: bool, timeout: float | None
+        self,
+        picker: Picker,
+        method: str,
+        *,
+        is_replayable: bool,
+        timeout: float | None,
+        target: Target | None = None,
     ) -> None:
         self.has_timed_out = False
         self._timeout = timeout
-        self._waiting_since: float | None = None
+        self._waiting_since = None if target is None else now()
+        self._target, self._is_replayable = target, is_replayable
+        self._avoided_until: dict[str, float] = {}
+        """When each owner in `_tried` may be tried again."""
         self._picker = picker
         self._is_repeatable = is_replayable and method in SAFE_METHODS
         self._tried: dict[str, str] = {}
         self._dropped_once: set[str] = set()
         """Instances that dropped a connection once, which may just have been an idle one."""
         self._pick: Pick | None = None
+        self._is_refused = False
 
     def next(self, address: Callable[[str, int | None], T]) -> T | None:
         """Return the request for the next instance; None if the instances are not known yet.
@@ -95,8 +111,13 @@ class Attempts:
         Raises:
             NoInstance: No instance is left.
         """
+        if self._is_refused and not self._is_replayable:
+            raise NoInstance(
+                f"{self._target} has changed, and a streamed body cannot be sent again: nothing "
+                "was processed, so repeat the call, or pass the body as bytes"
+            )
         while True:
-            self._pick = pick = self._picker._pick_if_known(self._tried)
+            self._pick = pick = self._choose()
             if pick is None:
                 self._check_timeout()
                 return None
@@ -107,16 +128,35 @@ class Attempts:
                 return address(parts.hostname, parts.port)
             except ValueError:
                 pick.end(is_error=None)
-                self._tried[pick.instance.instance] = (
+                self._pass_over(
                     "has an address that is not a host name or IP address "
                     "(register the host and the port separately)"
                 )
+
+    def _choose(self) -> Pick | None:
+        if self._target is None:
+            return self._picker._pick_if_known(self._tried)
+        if self._tried:
+            self._check_timeout()
+        avoided = [id for id, until in self._avoided_until.items() if until > now()]
+        return self._picker._pick_owner(self._target, avoided)
+
+    def _pass_over(self, reason: str) -> None:
+        """Avoid the current instance; an owner only for as long as the call has taken so far."""
+        assert self._pick is not None
+        instance = self._pick.instance.instance
+        self._tried[instance] = reason
+        if self._target is not None:
+            waited = now() - (self._waiting_since or 0) + PICK_AGAIN_SECONDS
+            self._avoided_until[instance] = now() + min(waited, SAME_OWNER_SECONDS_MAX)
 
     def _check_timeout(self) -> None:
         if self._waiting_since is None:
             self._waiting_since = now()
         if self._timeout is not None and now() - self._waiting_since >= self._timeout:
             self.has_timed_out = True
+            if self._target is not None:
+                raise self._picker._no_owner_error(self._target, self._tried)
             raise self._picker._not_known_error()
 
     def may_retry(self, error: Exception, failure: Failure) -> bool:
@@ -134,10 +174,22 @@ class Attempts:
             self._pick.end(is_error=None)
             return True
         self._pick.end(is_error=None if Failure.LOCAL in failure else True)
-        self._tried[instance] = f"did not answer ({str(error) or type(error).__name__})"
+        self._pass_over(f"did not answer ({str(error) or type(error).__name__})")
         if Failure.LOCAL in failure or len(self._tried) >= TRIES_MAX:
             return False
         return may_repeat or Failure.UNSENT in failure
+
+    def is_misdirected(self, status: int, headers: Mapping[str, str]) -> bool:
+        """Return whether the route has refused this request's target, and if so end the attempt."""
+        if self._target is None or status != Misdirected.http_status:
+            return False
+        if headers.get(MISDIRECTED) != header_of(self._target):
+            return False
+        assert self._pick is not None
+        self._pick.end(is_error=None)
+        self._pass_over("has refused the request as misdirected")
+        self._is_refused = True
+        return True
 
     def answered(self, status: int) -> tuple[Pick, bool]:
         """Record the head of a response.

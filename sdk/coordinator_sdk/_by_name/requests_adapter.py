@@ -24,6 +24,7 @@ from requests.adapters import BaseAdapter, HTTPAdapter
 from urllib3.connection import HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, MaxRetryError, NewConnectionError, ProtocolError
 
+from .._base.targets import TO, target_of
 from .._connection.clock import now
 from ..errors import NoInstance
 from .attempts import PICK_AGAIN_SECONDS, Attempts, Failure, explain_host, is_service_name
@@ -84,6 +85,7 @@ class _InstanceRequest(requests.PreparedRequest):
         self.headers.setdefault("Host", self.service)
         # After a redirect, requests adds the credential of a proxy that this request bypasses.
         self.headers.pop("Proxy-Authorization", None)
+        self.headers.pop(TO, None)
 
 
 class _InstanceAdapter(HTTPAdapter):
@@ -250,7 +252,7 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
         is_replayable = request.body is None or isinstance(request.body, bytes | str)
         kind = NowhereToConnect
         with Attempts(
-            picker, method, is_replayable=is_replayable, timeout=timeouts.connect
+            picker, method, is_replayable=is_replayable, timeout=timeouts.connect, target=target_of(request.headers)
         ) as attempts:
             while True:
                 try:
@@ -272,6 +274,9 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
                     if is_untrusted:
                         raise requests.exceptions.SSLError(*error.args, request=request) from error
                     raise
+                if attempts.is_misdirected(answer.status_code, answer.headers):
+                    answer.close()
+                    continue
                 response = _InstanceResponse()
                 vars(response).update(vars(answer), request=request, connection=self)
                 response._pick, response._is_error = attempts.answered(answer.status_code)

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._base.arguments import Duration, check_timeout, check_ttl
+from .._base.arguments import Bytes, Duration, check_non_negative_int, check_timeout, check_ttl
+from .._base.targets import target_in
 from .._base.unused_warnings import warn_if_unused
+from .._base.work import Work
+from .._grants.serving import admitted
 from .._parts.listing import Grants
-from ..errors import NotFound
+from .._parts.part import WorkerPart
+from ..errors import InvalidRequest, NotFound
+from ..protocol._owners import SHARDS
 from ..latches import Latch
 from ..protocol.groups import (
     GroupGet,
@@ -20,22 +25,33 @@ from ..protocol.groups import (
 )
 from ..sessions import DEFAULT_TTL
 from ._participant import GroupMember
+from ._shards import Part, ShardWorker
 from ._shares import Share
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    import asyncio
+    from collections.abc import Callable, Iterable
+    from contextlib import AbstractAsyncContextManager
 
-    from ..sessions import OpenSession
+    from .._connection.connection import ClusterConnection
+    from ..protocol._owners import Target
+    from ..sessions import OpenSession, Sessions
 
 __all__ = ["Groups", "GroupMember"]
 
+FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 
-class Groups(Grants[GroupInfo]):
+
+class Groups(WorkerPart, Grants[GroupInfo]):
     """Groups of processes that work together; `Client.groups`."""
 
     _kind = "groups"
     _get_request = GroupGet
     _list_request = GroupList
+
+    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(link, sessions, namespace)
+        self._shards: set[str] = set()
 
     def join(
         self,
@@ -80,6 +96,82 @@ class Groups(Grants[GroupInfo]):
         member._wanted_size, member._reason = size, reason
         return member
 
+    def shards(
+        self, name: str, parts: int, *, ttl: Duration = DEFAULT_TTL
+    ) -> Callable[[FunctionT], FunctionT]:
+        """Run a function once for each part that this process owns, while the client is connected.
+
+        Example::
+
+            @client.groups.shards("rooms", 64)
+            async def own(part):
+                await load_rooms(part.number)
+                await part.serve()
+
+        The parts are divided evenly among the processes that declare this. The function is
+        cancelled when its part moves or is lost, and the part is released once it has ended. If it
+        raises or returns, it is restarted after a pause that doubles from 1 s to 60 s. The process
+        hands all parts over on SIGTERM, and while none of the client's instances gets traffic.
+
+        Args:
+            name: Name of the shards, which is that of their group. Each part is a lock, named
+                ``rooms/0``, ``rooms/1`` and so on.
+            parts: Number of parts. All programs must pass the same value.
+            ttl: Seconds after which the cluster releases the parts of an unresponsive process.
+
+        Returns:
+            A decorator that returns the function unchanged. The function takes the `Part`.
+
+        Raises:
+            InvalidRequest: An argument is invalid, or the name already has a function. Errors that
+                only the cluster detects, such as `LimitDiffers`, are raised by `Client.connect`.
+        """
+        target_in(SHARDS, name)
+        check_non_negative_int(parts, "parts")
+        check_parts(parts or -1)
+        seconds = check_ttl(ttl)
+
+        def declare(function: FunctionT) -> FunctionT:
+            work = Work(function, is_async=True, argument="function")
+            if name in self._shards:
+                raise InvalidRequest(f"name: shards {name!r} already have a function", field="name")
+
+            def start() -> asyncio.Task[None]:
+                worker = ShardWorker(self, name, parts, seconds, work)
+                return self._link.loop.create_task(worker.run(self._expect_answer()))
+
+            self._shards.add(name)
+            self._add_task(start)
+            return function
+
+        return declare
+
+    def part(self, name: str, key: Bytes) -> AbstractAsyncContextManager[Part]:
+        """Give a route the part that a key belongs to, and keep it until the block ends.
+
+        Example::
+
+            async with client.groups.part("rooms", room) as part:
+                await client.kv.put(f"rooms/{room}", text, guard=part)
+
+        Enter it once, before the request has any effect, because a refused request is sent again.
+        If the part is lost, the block is cancelled, and raises `LockLost`.
+
+        Args:
+            name: Name of the shards.
+            key: The key that the caller has passed to `to_owner`.
+
+        Raises:
+            Misdirected: This process does not serve the part; see `Part.serve`.
+            InvalidRequest: This client has no function for these shards.
+        """
+        return admitted(self._link, self._target(name, key))
+
+    def _target(self, name: str, key: Bytes) -> Target:
+        if name not in self._shards:
+            raise InvalidRequest(f"name: this client has not declared shards {name!r}", field="name")
+        return target_in(SHARDS, name, key)
+
     def share(
         self, name: str, parts: int, *, ttl: Duration = DEFAULT_TTL, reason: str = ""
     ) -> Share:
@@ -98,7 +190,7 @@ class Groups(Grants[GroupInfo]):
         joins, leaves or is lost, a few parts move. Stop working on a part that is missing from a
         set before you ask for the next set, because that is when the part is released to its new
         owner. So a part never has two owners. The parts of a lost process become free when its
-        session ends.
+        session ends. The set is empty while the client's instances are draining or in maintenance.
 
         Args:
             name: Name of the share. Each part is a lock, named ``shards/0``, ``shards/1`` and so

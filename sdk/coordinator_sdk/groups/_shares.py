@@ -16,10 +16,12 @@ from .._grants.grants import may_ask_again
 from ..errors import CoordinatorError
 from ..locks import Lock
 from ..protocol.groups import part_owner
+from ..protocol.services import DRAINING, MAINTENANCE
+from ..protocol.tickets import _TICKET_WITH_PARTS
 from ._participant import GroupMember
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
 
     from .._base.arguments import Duration
     from .._parts.listing import Grants
@@ -29,6 +31,8 @@ __all__ = ["OwnParts", "Share"]
 
 RETRY_SECONDS = 0.5
 """Pause before retrying after a transient error."""
+WITHDRAWN = (DRAINING, MAINTENANCE)
+"""The statuses in which an instance hands its parts over."""
 
 _log = logging.getLogger("coordinator_sdk")
 _serial = count(1)
@@ -75,14 +79,72 @@ class OwnParts(dict[int, Lock]):
         self.changed: asyncio.Event = LossEvent(part if isinstance(part, _PartLock) else None)
 
 
-class _ShareMember(GroupMember):
-    """The group membership behind a share; calls ``on_change`` after every update."""
+class ShareMember(GroupMember):
+    """The participant behind a share or a shard worker.
 
-    on_change: Callable[[], None]
+    It stays out of its group while all of the client's instances have an ``unfit`` status, and
+    calls ``on_change`` after every update of either.
+    """
+
+    _ticket_prefix = _TICKET_WITH_PARTS
+
+    def __init__(
+        self,
+        groups: Grants[Any],
+        name: str,
+        parts: int,
+        ttl: Duration,
+        on_change: Callable[[], None],
+        unfit: Collection[str] = WITHDRAWN,
+    ) -> None:
+        super().__init__(groups, name, None, ttl, None, None)
+        self._parts, self._on_change, self._unfit = parts, on_change, unfit
+        self._instances = self._link.workers.instances
+        self._is_joining = self._has_left = False
+
+    @property
+    def _is_wanted(self) -> bool:
+        instances = self._instances
+        return not (self._has_left or instances.is_leaving or instances.are_all(self._unfit))
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether it is in the group exactly if it should be."""
+        return self.held == self._is_wanted
+
+    @property
+    def assigned(self) -> frozenset[int]:
+        """The parts that this process should own."""
+        state = self._group_state
+        if not (self.held and self._is_wanted and state.generation):
+            return frozenset()
+        return division(self._parts, state.members)[state.rank]
+
+    async def settle(self) -> None:
+        """Join or leave the group, as the status of the instances demands."""
+        if not self._has_left:
+            self._instances.on_status.add(self._on_change)
+        while not self.is_settled:
+            self._is_joining = not self.held
+            try:
+                await (self._acquire() if self._is_joining else self._release())
+            except CoordinatorError as error:
+                if not may_ask_again(error):
+                    raise
+                await asyncio.sleep(RETRY_SECONDS)
+            finally:
+                self._is_joining = False
+
+    async def leave(self) -> None:
+        """Leave the group for good."""
+        self._has_left = True
+        self._instances.on_status.discard(self._on_change)
+        if not self._is_joining:  # Otherwise `settle` leaves after joining.
+            await self.settle()
 
     def _wake(self) -> None:
         super()._wake()
-        self.on_change()
+        self._on_change()
 
 
 class _PartLock(Lock):
@@ -112,18 +174,16 @@ class _Holdings:
         self, groups: Grants[Any], name: str, parts: int, ttl: Duration, reason: str
     ) -> None:
         self.closed = asyncio.Event()
-        self._groups, self._name, self._count = groups, name, parts
+        self._groups, self._name = groups, name
         self._ttl, self._reason = ttl, reason
-        self._member = _ShareMember(groups, name, None, ttl, None, None)
-        self._member._parts, self._member._reason = parts, reason
-        self._member.on_change = self._on_change
+        self._member = ShareMember(groups, name, parts, ttl, self._on_change)
+        self._member._reason = reason
         self._parts: dict[int, _PartLock] = {}
         self._leaving: list[_PartLock] = []  # Dropped from the last set, but not yet released.
         self._tasks: dict[_PartLock, asyncio.Task[None]] = {}
         self._published: OwnParts | None = None
         self._change = asyncio.Event()
         self._closing = asyncio.Lock()
-        self._is_joining = False
         self._failure: CoordinatorError | None = None
 
     # ------------------------------------------------------------- computing the next set
@@ -142,7 +202,8 @@ class _Holdings:
             self._change.clear()
             if last is not None and not all(part.held for part in last.values()):
                 return self._publish({number: part for number, part in last.items() if part.held})
-            wanted = await self._join_and_assign()
+            await self._member.settle()
+            wanted = self._member.assigned
             if self.closed.is_set():
                 break
             if last is not None and not wanted.issuperset(last):
@@ -175,28 +236,10 @@ class _Holdings:
         self._change.set()
         last, member = self._published, self._member
         if last is not None and not is_handled(last.changed):
-            wanted = self._assigned_parts() if member.held else frozenset[int]()
             held = {number for number, part in self._parts.items() if part.held}
-            if self._leaving or held != last.keys() or wanted != self._parts.keys():
+            is_reassigned = member.assigned != self._parts.keys() or not member.is_settled
+            if self._leaving or held != last.keys() or is_reassigned:
                 last.changed.set()
-
-    def _assigned_parts(self) -> frozenset[int]:
-        state = self._member._group_state
-        return division(self._count, state.members)[state.rank] if state.generation else frozenset()
-
-    async def _join_and_assign(self) -> frozenset[int]:
-        """Return the parts that this process should own, joining the group first if necessary."""
-        while not self._member.held and not self.closed.is_set():
-            self._is_joining = True
-            try:
-                await self._member._acquire()
-            except CoordinatorError as error:
-                if not may_ask_again(error):
-                    raise
-                await asyncio.sleep(RETRY_SECONDS)
-            finally:
-                self._is_joining = False
-        return self._assigned_parts()
 
     # ------------------------------------------------------------- acquiring and releasing
 
@@ -257,8 +300,7 @@ class _Holdings:
             self._leaving, self._parts = [], {}
             self._on_change()
             await self._release(parts)
-            if self._member.held and not self._is_joining:  # Otherwise `next` leaves after joining.
-                await self._member._release()
+            await self._member.leave()
 
 
 class Share(WarnsIfUnused):

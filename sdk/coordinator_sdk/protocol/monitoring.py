@@ -41,7 +41,7 @@ class ClusterFinding(Struct, array_like=True):
             For applications: ``service_unavailable``, ``service_vanished``,
             ``instance_flapping``, ``election_vanished``, ``election_failing``, ``lock_stuck``,
             ``subscriber_stuck``, ``consumer_stalled``, ``backlog_growing``, ``backlog_filling``,
-            ``dead_letters``, ``history_shortened``,
+            ``dead_letters``, ``history_shortened``, ``parts_unowned``, ``owners_vanished``,
             ``schedule_failing``, ``schedule_missed``, ``schedule_skipped``,
             ``namespace_near_quota`` or ``prefix_near_quota``.
         level: ``bad`` or ``warning``.

@@ -24,6 +24,8 @@ _SDK_TICKET = "sdk-"
 """Begins the tickets of clients that retry by request id; their end needs no record."""
 _TICKET_AFTER_FAILURE = f"{_SDK_TICKET}failed-"
 """Begins the ticket of a candidate whose previous term has failed; members report repetitions."""
+_TICKET_WITH_PARTS = f"{_SDK_TICKET}parts-"
+"""Begins the ticket of a participant that owns parts; members report the crash of the last one."""
 HOLDS_MAX = 32
 """The most grants that a request can list in ``holds``."""
 HELD_KINDS = ("locks", "semaphores", "elections")

@@ -1,7 +1,8 @@
 """An application's side of its connection to ``coordctl run``, which registers its port.
 
 Each process of the application sends lines of JSON over a Unix socket: a `Report` when it starts,
-when it is ready, and whenever the result of its health check changes.
+when it is ready, and whenever the result of its health check changes. It receives the
+status of the instance, as one line after each change.
 """
 
 from __future__ import annotations
@@ -14,10 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import msgspec
 from msgspec.structs import replace
 
+from .._connection.calls import start_task
 from ..errors import InvalidRequest
 
 if TYPE_CHECKING:
     from .._base.health import HealthCheck
+    from .._workers.own_instances import OwnInstances
 
 SOCKET_VARIABLE: Final = "COORD_RUN_SOCKET"
 """Names the socket on which ``coordctl run`` listens."""
@@ -45,11 +48,13 @@ class Report(msgspec.Struct):
 class RunChannel:
     """Reports to ``coordctl run`` within an ``async with``."""
 
-    def __init__(self, service: str, options: dict[str, Any], health: HealthCheck | None) -> None:
+    def __init__(self, service: str, options: dict[str, Any], health: HealthCheck | None, instances: OwnInstances) -> None:
         self._report = Report(service, options)
         self._health = health
         self._failure = ""
         self._writer: asyncio.StreamWriter | None = None
+        self._instances = instances
+        self._following: asyncio.Task[None] | None = None
 
     async def ready(self) -> None:
         """Report that startup is complete, and from now on the results of the health check."""
@@ -78,10 +83,16 @@ class RunChannel:
             report = replace(self._report, failure=self._failure or self._report.failure)
             self._writer.write(msgspec.json.encode(report) + b"\n")
 
+    async def _follow_status(self, reader: asyncio.StreamReader) -> None:
+        with contextlib.suppress(ConnectionError):
+            async for line in reader:
+                self._instances.report(self, line.decode().strip())
+
     async def __aenter__(self) -> Self:
         if path := os.environ.get(SOCKET_VARIABLE):
             with contextlib.suppress(OSError):
-                _, self._writer = await asyncio.open_unix_connection(path)
+                reader, self._writer = await asyncio.open_unix_connection(path)
+                self._following = start_task(self._follow_status(reader))
         ignored = [*self._report.options, *(["check"] if self._health else [])]
         if self._writer is None and ignored:
             raise InvalidRequest(
@@ -96,5 +107,7 @@ class RunChannel:
     async def __aexit__(self, *exc: object) -> None:
         if self._health is not None:
             self._health.stop()
+        if self._following is not None:
+            self._following.cancel()
         if self._writer is not None:
             self._writer.close()

@@ -58,6 +58,11 @@ class WebServer:
         is_open = found is None or {each.address for each in found} >= {*self._hypercorn_addresses}
         return self._hypercorn_addresses if is_open else []
 
+    @property
+    def has_several_workers(self) -> bool:
+        """Whether uvicorn is known to have been started with several workers."""
+        return getattr(getattr(self._uvicorn, "config", None), "workers", 1) > 1
+
     def note_signal(self) -> None:
         """Record a SIGTERM that the server has not seen yet."""
         self._has_signal = True

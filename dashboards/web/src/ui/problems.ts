@@ -11,6 +11,8 @@ const LABELS: Record<string, string> = {
   instance_flapping: "Flapping",
   election_vanished: "Candidates lost",
   election_failing: "Failing",
+  parts_unowned: "Parts without owners",
+  owners_vanished: "Owners lost",
   consumer_stalled: "Stalled",
   backlog_growing: "Falling behind",
   backlog_filling: "Filling its topic",
