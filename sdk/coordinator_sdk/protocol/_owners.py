@@ -56,7 +56,7 @@ class Target(NamedTuple):
             parts = int(metadata[self.claim].partition(":")[0])
             block, bit = divmod(part_number(self.key, parts), _BLOCK)
             digits = metadata[_entry(self.claim, block)].partition(":")[2]
-            return bool(int(digits[-1 - bit // 4], 16) >> bit % 4 & 1)
+            return parts > 0 and bool(int(digits[-1 - bit // 4], 16) >> bit % 4 & 1)
         except (LookupError, ValueError, ZeroDivisionError):  # A leading zero, or a foreign entry.
             return False
 

@@ -73,6 +73,9 @@ async def succeed(client: Client, kind: str, folder: Path) -> None:
         client.schedules.every("1s", name)(start)
     elif kind == "message":
         client.topics.handler(name, group=name)(start)
+    elif kind == "part":
+        async with client.locks.lock(f"{name}/0"):
+            await start()
     elif kind == "job":
         with contextlib.suppress(JobFailed):  # The job could be run again now.
             await client.jobs.once(name, start)
@@ -138,9 +141,10 @@ async def overlap(cell: Cell, url: str, parent: Path) -> float:
             await wait_for(lambda: read(first))
             successor = asyncio.create_task(succeed(client, cell.kind, folder))
             if cell.ending == "hand-over":
-                grants = client.locks if cell.kind == "lock" else client.elections
-                await poll(lambda: has_waiter(grants, name), deadline=PATIENCE_SECONDS)
-                await grants.hand_over(name, within=7 if cell.client == "coordctl" else 30)
+                grants = client.elections if cell.kind == "leader" else client.locks
+                held = f"{name}/0" if cell.kind == "part" else name
+                await poll(lambda: has_waiter(grants, held), deadline=PATIENCE_SECONDS)
+                await grants.hand_over(held, within=7 if cell.client == "coordctl" else 30)
             elif cell.ending == "partition":
                 proxy.partition()
             elif cell.ending in SIGNALS:

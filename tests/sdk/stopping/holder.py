@@ -24,7 +24,7 @@ from coordinator_sdk import Client, sync
 URL, FOLDER, CLIENT, KIND, WORK = sys.argv[1], Path(sys.argv[2]), *sys.argv[3:6]
 NAME, FIRST = FOLDER.name, FOLDER / "first"
 LIMIT = {"time_limit": float(sys.argv[6])} if sys.argv[6:] else {}
-GRACE = 20 if KIND == "leader" else 1
+GRACE = 20 if KIND in ("leader", "part") else 1
 """The work of a worker outlasts its grace period."""
 CHILD = [sys.executable, "-S", recorded.__file__, str(FOLDER)]
 
@@ -100,6 +100,8 @@ def work_in_thread(held: Any) -> None:
 def declare_worker(client: Any, work: Callable[[Any], Any]) -> None:
     if KIND == "schedule":
         client.schedules.every("1s", NAME, **LIMIT)(work)
+    elif KIND == "part":
+        client.groups.shards(NAME, 1)(work)
     else:
         client.topics.handler(NAME, group=NAME, ordered_by="key", **LIMIT)(work)
 

@@ -21,7 +21,7 @@ from tests.shape.source import ROOT
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(400)]
 
 HOLDERS = [
-    *itertools.product(["async", "sync"], ["lock", "leader", "job", "schedule", "message"]),
+    *itertools.product(["async", "sync"], ["lock", "leader", "job", "schedule", "message", "part"]),
     ("thread", "leader"),
     ("typescript", "lock"),
     *(("coordctl", kind) for kind in COMMANDS),
@@ -42,10 +42,10 @@ def exists(cell: Cell) -> bool:
     if client == "coordctl" and (work != "child" or ending == "close"):
         return False
     if ending == "hand-over":
-        return kind in ("lock", "leader")
+        return kind in ("lock", "leader", "part")
     if ending == "return" and (client, kind) == ("coordctl", "message"):
         return False  # An acknowledged message has no successor.
-    return ending != "time limit" or kind not in ("leader", "etcd lock")
+    return ending != "time limit" or kind not in ("leader", "part", "etcd lock")
 
 
 def excuse(cell: Cell) -> str | None:
@@ -62,7 +62,7 @@ def excuse(cell: Cell) -> str | None:
     # SIGTERM does not interrupt a lock's block, and an exit does not wait for a worker's thread.
     has_no_cleanup = (
         (ending == "SIGTERM" and kind == "lock" and client != "typescript")
-        or (ending == "SIGTERM" and client == "sync" and kind != "leader")
+        or (ending == "SIGTERM" and client == "sync" and kind not in ("leader", "part"))
         or (ending == "Ctrl-C" and client == "sync" and kind in ("schedule", "message"))
     )
     return ORPHAN if ending == "kill" or has_no_cleanup else None
@@ -113,6 +113,8 @@ async def test_a_sample_of_the_table(url: str, tmp_path: Path) -> None:
         Cell("async", "message", "Ctrl-C", "child"),
         Cell("async", "schedule", "close", "child"),
         Cell("sync", "schedule", "close", "child"),
+        Cell("async", "part", "SIGTERM", "child"),
+        Cell("sync", "part", "close", "child"),
     ]
     await check(cells, url, tmp_path)
 

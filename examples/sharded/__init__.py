@@ -1,0 +1,1 @@
+"""A sharded FastAPI service and its caller."""

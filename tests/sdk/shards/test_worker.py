@@ -1,0 +1,228 @@
+"""When a part's function runs, and in which order a part is given up."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+
+import pytest
+
+from coordinator_sdk import (
+    Client,
+    InvalidRequest,
+    LimitDiffers,
+    LockLost,
+    Misdirected,
+    NotHeld,
+    Part,
+    sync,
+)
+from tests.sdk.shards.world import Owner, World
+from tests.support.waiting import poll, until
+
+pytestmark = pytest.mark.medium
+
+
+async def sizes(owners: list[Owner], *wanted: int) -> None:
+    await until(lambda: tuple(len(each.parts) for each in owners) == wanted)
+
+
+async def test_only_the_parts_that_move_are_restarted(world: World) -> None:
+    first = await world.owner(8)
+    await sizes([first], 8)
+    second = await world.owner(8)
+    await sizes([first, second], 4, 4)
+    assert first.parts.keys() | second.parts.keys() == set(range(8))
+    await second.client.close()
+    await sizes([first, second], 8, 0)
+    assert (first.starts, second.starts) == (12, 4)
+
+
+@pytest.mark.parametrize("status", ["draining", "maintenance", "critical"])
+@pytest.mark.parametrize("by", ["itself", "an operator"])
+async def test_an_instance_without_traffic_owns_no_parts(
+    world: World, status: str, by: str
+) -> None:
+    owners = first, _ = [await world.owner(4), await world.owner(4)]
+    await sizes(owners, 2, 2)
+    for wanted, expected in ((status, (0, 4)), ("passing", (2, 2))):
+        if by == "itself":
+            await first.registration.set_status(wanted)
+        else:
+            await world.client.services.set_status(world.name, first.registration.instance, wanted)
+        await sizes(owners, *expected)
+
+
+async def test_a_removed_instance_owns_no_parts(world: World) -> None:
+    owners = first, _ = [await world.owner(4), await world.owner(4)]
+    await sizes(owners, 2, 2)
+    await world.client.services.deregister(world.name, first.registration.instance)
+    await sizes(owners, 0, 4)
+
+
+@pytest.mark.parametrize("status", ["draining", "maintenance"])
+async def test_a_share_follows_the_status_of_its_instance(world: World, status: str) -> None:
+    first, second = await world.owner(), await world.owner(4)
+
+    async def loop() -> None:
+        async with first.client.groups.share(world.name, 4) as share:
+            async for first.parts in share:
+                await first.parts.changed.wait()
+
+    looping = asyncio.create_task(loop())
+    await sizes([first, second], 2, 2)
+    await first.registration.set_status(status)
+    await sizes([first, second], 0, 4)
+    await first.registration.passing()
+    await sizes([first, second], 2, 2)
+    looping.cancel()
+    await asyncio.wait([looping])
+
+
+@pytest.mark.parametrize("ending", ["raises", "returns"])
+async def test_a_function_that_ends_is_restarted(
+    world: World, ending: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    tokens = []
+
+    async def own(part: Part) -> None:
+        tokens.append(part.token)
+        if ending == "raises":
+            raise RuntimeError("no database")
+
+    await world.owner(1, own)
+    await until(lambda: len(tokens) == 2)
+    assert tokens[0] < tokens[1]
+    assert f"{world.name}/0 failed, and will restart" in caplog.text
+
+
+async def test_a_part_and_its_function_outlast_a_running_request(world: World) -> None:
+    owner = await world.owner(1)
+    await sizes([owner], 1)
+    async with owner.client.groups.part(world.name, "key") as part:
+        await owner.registration.drain()
+        successor = await world.owner(1)
+        await poll(lambda: has_waiter(world), interval=0.01)
+        with pytest.raises(Misdirected):
+            await owner.client.groups.part(world.name, "key").__aenter__()
+        await owner.client.kv.put(world.name, "written", guard=part)
+        assert (len(owner.parts), successor.starts) == (1, 0)
+    await sizes([owner, successor], 0, 1)
+
+
+async def has_waiter(world: World) -> bool:
+    return bool((await world.client.locks.get(f"{world.name}/0")).waiting)
+
+
+async def test_a_loss_cancels_the_requests_and_the_part_is_served_again(world: World) -> None:
+    owner = await world.owner(1)
+    await sizes([owner], 1)
+
+    async def request() -> None:
+        async with owner.client.groups.part(world.name, "key") as part:
+            await world.client.sessions.end(part.session.id)
+            await asyncio.Event().wait()
+
+    with pytest.raises(LockLost):
+        await request()
+    await until(lambda: owner.starts == 2)
+
+
+async def test_a_failed_function_cancels_the_requests_that_wait_for_it(world: World) -> None:
+    serves, must_fail = asyncio.Event(), asyncio.Event()
+
+    async def fail() -> None:
+        serves.set()
+        await must_fail.wait()
+        raise RuntimeError("the queue is broken")
+
+    async def own(part: Part) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(fail())
+            await part.serve()
+
+    async def request() -> None:
+        async with owner.client.groups.part(world.name, "key"):
+            must_fail.set()
+            await asyncio.Event().wait()
+
+    owner = await world.owner(1, own)
+    await serves.wait()
+    with pytest.raises(NotHeld):
+        await request()
+
+
+async def test_a_refusal_after_the_request_has_begun_is_no_421(world: World) -> None:
+    owner = await world.owner(1)
+    await sizes([owner], 1)
+    with pytest.raises(NotHeld, match="after the request had begun"):
+        async with owner.client.groups.part(world.name, "key"), owner.client.elections.term("e"):
+            pass
+
+
+@pytest.mark.parametrize("waits_in", ["serve", "check"])
+async def test_a_thread_has_ended_before_its_part_moves(world: World, waits_in: str) -> None:
+    events, may_end = [], threading.Event()
+    client = sync.Client(world.url)
+    world.stack.push_async_callback(asyncio.to_thread, client.close)
+    world.stack.callback(may_end.set)
+
+    @client.groups.shards(world.name, 1)
+    def own(part: sync.Part) -> None:
+        events.append("began")
+        try:
+            while waits_in == "check":
+                part.lost.wait()
+                part.check()
+            part.serve()
+        finally:
+            events.append("stopping")
+            may_end.wait()
+            client.kv.put(world.name, "cleaned up", guard=part)
+            events.append("ended")
+
+    def is_served() -> bool:
+        try:
+            with client.groups.part(world.name, "key") as part:
+                return part.number == 0
+        except Misdirected:
+            return False
+
+    await asyncio.to_thread(client.connect)
+    registration = await asyncio.to_thread(client.services.register(world.name).__enter__)
+    await until(lambda: events and (waits_in == "check" or is_served()), interval=0.01)
+    await asyncio.to_thread(registration.drain)
+    successor = await world.owner(1)
+    await poll(lambda: has_waiter(world), interval=0.01)
+    await until(lambda: "stopping" in events)
+    assert not is_served()
+    assert successor.starts == 0
+    may_end.set()
+    await sizes([successor], 1)
+    assert events == ["began", "stopping", "ended"]
+
+
+async def test_another_number_of_parts_is_refused_at_the_start(world: World) -> None:
+    owner = await world.owner(4)
+    await sizes([owner], 4)
+    client = Client(world.url, connect_timeout=60)
+    client.groups.shards(world.name, 5)(owner.own)
+    with pytest.raises(LimitDiffers):
+        await client.__aenter__()
+
+
+@pytest.mark.parametrize(
+    ("call", "field"),
+    [
+        (lambda groups: groups.shards("", 1), "name"),
+        (lambda groups: groups.shards("a", 0), "parts"),
+        (lambda groups: groups.shards("a", "4"), "parts"),
+        (lambda groups: groups.shards("a", 10_001), "parts"),
+        (lambda groups: groups.shards("a", 1)(print), "function"),
+        (lambda groups: groups.part("undeclared", "key"), "name"),
+    ],
+)
+async def test_bad_arguments_are_named(world: World, call: Callable, field: str) -> None:
+    with pytest.raises(InvalidRequest, match=f"^{field}: "):
+        call(world.client.groups)
