@@ -60,6 +60,7 @@ jobs:
           - drills
           - consumer-drills
           - worker-drill
+          - shards
           - postgres-drills
           - etcd-drill
           - fleet

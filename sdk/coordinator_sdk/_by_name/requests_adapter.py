@@ -252,7 +252,11 @@ class ServiceAdapter(SyncFollowedServices, BaseAdapter):
         is_replayable = request.body is None or isinstance(request.body, bytes | str)
         kind = NowhereToConnect
         with Attempts(
-            picker, method, is_replayable=is_replayable, timeout=timeouts.connect, target=target_of(request.headers)
+            picker,
+            method,
+            is_replayable=is_replayable,
+            timeout=timeouts.connect,
+            target=target_of(request.headers),
         ) as attempts:
             while True:
                 try:

@@ -12,8 +12,8 @@ from .._grants.serving import admitted
 from .._parts.listing import Grants
 from .._parts.part import WorkerPart
 from ..errors import InvalidRequest, NotFound
-from ..protocol._owners import SHARDS
 from ..latches import Latch
+from ..protocol._owners import SHARDS
 from ..protocol.groups import (
     GroupGet,
     GroupInfo,
@@ -169,7 +169,9 @@ class Groups(WorkerPart, Grants[GroupInfo]):
 
     def _target(self, name: str, key: Bytes) -> Target:
         if name not in self._shards:
-            raise InvalidRequest(f"name: this client has not declared shards {name!r}", field="name")
+            raise InvalidRequest(
+                f"name: this client has not declared shards {name!r}", field="name"
+            )
         return target_in(SHARDS, name, key)
 
     def share(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -19,8 +20,14 @@ from .._grants.grants import HELD
 from .._grants.serving import Serving
 from .._parts.backoff import doubling
 from .._workers.worker import Worker
-from ..errors import ClientClosed, CoordinatorError, InvalidRequest, LimitDiffers, PermissionDenied, SessionLost
-
+from ..errors import (
+    ClientClosed,
+    CoordinatorError,
+    InvalidRequest,
+    LimitDiffers,
+    PermissionDenied,
+    SessionLost,
+)
 from ..locks import Lock
 from ..protocol._owners import SHARDS
 from ..protocol.groups import part_owner
@@ -68,6 +75,8 @@ class ShardWorker:
         self._assigned: dict[int, asyncio.Task[None]] = {}
         self._running: set[asyncio.Task[None]] = set()
         """The tasks of all parts, including those that are stopping."""
+        self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """A lost part may return while its former function is still cleaning up."""
 
     async def run(self, answered: Callable[[CoordinatorError | None], None]) -> None:
         """Work until the client stops its workers; see `WorkerPart._expect_answer`."""
@@ -125,8 +134,9 @@ class ShardWorker:
         lead = partial(self._new_part, number)
         campaign = Campaign(self._work, lead, self._link, is_unattended=True)
         campaign.start_seconds = 0
-        with contextlib.suppress(ClientClosed), campaign.workers.campaigning(campaign):
-            await campaign.run()
+        async with self._turns[number]:
+            with contextlib.suppress(ClientClosed), campaign.workers.campaigning(campaign):
+                await campaign.run()
 
     def _new_part(self, number: int, timeout: float | None) -> Part:
         part = Part(self._groups, f"{self._member.name}/{number}", timeout, self._ttl, None, None)

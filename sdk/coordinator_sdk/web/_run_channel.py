@@ -48,7 +48,13 @@ class Report(msgspec.Struct):
 class RunChannel:
     """Reports to ``coordctl run`` within an ``async with``."""
 
-    def __init__(self, service: str, options: dict[str, Any], health: HealthCheck | None, instances: OwnInstances) -> None:
+    def __init__(
+        self,
+        service: str,
+        options: dict[str, Any],
+        health: HealthCheck | None,
+        instances: OwnInstances,
+    ) -> None:
         self._report = Report(service, options)
         self._health = health
         self._failure = ""

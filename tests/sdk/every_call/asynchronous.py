@@ -178,6 +178,7 @@ async def use_leadership(leadership: Leadership) -> None:
         leadership.value,
     )
     show(await leadership.campaign(timeout=1.5))
+    await leadership.serve()
     leadership.check()
     show(leadership.guard())
     show(await leadership.proclaim("a"))
@@ -544,6 +545,8 @@ async def use_semaphores(semaphores: Semaphores) -> None:
 
 
 async def use_elections(elections: Elections, session: Session) -> None:
+    async with elections.term("a") as term:
+        show(term.token)
     show(await elections.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await elections.hand_over("a", to="a", within=1.5, reason="why", token=1))
     show(
@@ -591,6 +594,10 @@ async def use_groups(groups: Groups, session: Session) -> None:
     show(await groups.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(await groups.remove("a", "a", "why"))
     show(groups.share("a", 1, ttl=1.5, reason="why"))
+    show(groups.shards("a", 1, ttl=1.5)(work))
+    async with groups.part("a", "key") as part:
+        show(part.number)
+        await part.serve()
 
 
 async def use_topics(topics: Topics, lock: Lock) -> None:

@@ -184,7 +184,8 @@ def operations(lock: sdk.Lock, lease: sdk.Lease) -> list[Op]:
 def choose(instances: dict[str, sdk.Instance]) -> str:
     show(sdk.Picker("a", lambda: instances, tags=["a"], version="a"))
     picker = sdk.Picker("a", lambda: instances, zone="a", now=time.monotonic, random=random.random)
-    pick: sdk.Pick = picker.pick(avoid=["a"])
+    pick: sdk.Pick = picker.pick(avoid=["a"], to=sdk.to_owner("a", "key"))
+    show(sdk.to_leader("a"), sdk.part_of("key", 8))
     with pick as instance:
         show(instance.address, pick.instance, pick.host)
     pick.end(is_error=None)
@@ -303,6 +304,7 @@ async def serve(client: sdk.Client, app: object) -> None:
     )
     read_declared(orders.config("a", int, defaults=True))
     show(httpx.AsyncClient(transport=orders.transport(zone="a")))
+    show(orders.shards("a", 8, ttl=1.5)(send_outbox))
     show(orders.schedule("1h", "a", tries=2)(send_outbox))
     show(orders.handler("a", group="a", workers=2)(send_outbox))
     show(probes.Https("/a", headers={"a": "b"}, successes=2, verify=False, server_name="a"))

@@ -201,6 +201,7 @@ def use_leadership(leadership: Leadership) -> None:
         leadership.value,
     )
     show(leadership.campaign(timeout=1.5))
+    leadership.serve()
     leadership.check()
     show(leadership.guard())
     show(leadership.proclaim("a"))
@@ -563,6 +564,8 @@ def use_semaphores(semaphores: Semaphores) -> None:
 
 
 def use_elections(elections: Elections, session: Session) -> None:
+    with elections.term("a") as term:
+        show(term.token)
     show(elections.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(elections.hand_over("a", to="a", within=1.5, reason="why", token=1))
     show(
@@ -610,6 +613,10 @@ def use_groups(groups: Groups, session: Session) -> None:
     show(groups.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(groups.remove("a", "a", "why"))
     show(groups.share("a", 1, ttl=1.5, reason="why"))
+    show(groups.shards("a", 1, ttl=1.5)(work))
+    with groups.part("a", "key") as part:
+        show(part.number)
+        part.serve()
 
 
 def use_topics(topics: Topics, lock: Lock) -> None:

@@ -94,7 +94,10 @@ def test_an_announcement_lists_exactly_its_parts(parts: int) -> None:
 
 @pytest.mark.parametrize("entry", ["", "0:1", "x", "4:z", "-4:f"])
 def test_a_foreign_entry_announces_nothing(entry: str) -> None:
-    assert Target("shards:s", b"k").owners([Instance("", "", "", 0, metadata={"shards:s": entry})]) == []
+    assert (
+        Target("shards:s", b"k").owners([Instance("", "", "", 0, metadata={"shards:s": entry})])
+        == []
+    )
 
 
 async def test_each_key_reaches_its_owner(world: World, post: Post) -> None:

@@ -96,7 +96,9 @@ class Fleet:
         await until(lambda: len(self.served_parts) == PARTS, interval=0.1, deadline=120)
 
     async def call(self, keys: list[str]) -> None:
-        async with httpx.AsyncClient(transport=self.client.services.transport(), timeout=30) as http:
+        async with httpx.AsyncClient(
+            transport=self.client.services.transport(), timeout=30
+        ) as http:
             for key in itertools.takewhile(lambda _: self.is_calling, itertools.cycle(keys)):
                 try:
                     total = await caller.add(http, key)

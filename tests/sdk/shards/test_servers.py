@@ -8,13 +8,14 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
+from tests.docs.blocks import blocks
 from tests.shape.source import ROOT
 from tests.support.ctl import Ctl, environment
 from tests.support.waiting import poll, until
@@ -56,6 +57,12 @@ def server(tmp_path: Path) -> Iterator[CoordinatorProcess]:
 
 
 @pytest.fixture
+async def client(server: CoordinatorProcess) -> AsyncIterator[Client]:
+    async with Client(server.url) as connected:
+        yield connected
+
+
+@pytest.fixture
 def start(server: CoordinatorProcess, tmp_path: Path) -> Iterator[Start]:
     (tmp_path / "loop.py").write_text(LOOP)
     variables = environment(server.url) | {"COORDINATOR_ENDPOINTS": server.url}
@@ -82,6 +89,12 @@ def start(server: CoordinatorProcess, tmp_path: Path) -> Iterator[Start]:
 
     with contextlib.ExitStack() as started:
         yield start_one
+
+
+def test_the_manual_shows_the_example() -> None:
+    shown = blocks(ROOT / "docs/howto/shards.md")
+    for name in ("counters.py", "caller.py"):
+        assert (ROOT / "examples/sharded" / name).read_text().endswith(shown[name])
 
 
 async def holding(client: Client, parts: int) -> None:

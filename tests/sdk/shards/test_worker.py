@@ -129,6 +129,35 @@ async def test_a_loss_cancels_the_requests_and_the_part_is_served_again(world: W
     await until(lambda: owner.starts == 2)
 
 
+async def test_a_lost_part_returns_only_after_its_whole_cleanup(world: World) -> None:
+    events, may_end = [], asyncio.Event()
+
+    async def own(part: Part) -> None:
+        events.append("began")
+        try:
+            await owner.own(part)
+        finally:
+            await may_end.wait()
+            events.append("ended")
+
+    async def has_rejoined() -> bool:
+        places = (await world.client.groups.get(world.name)).places
+        return bool(places) and places[0].session != session
+
+    owner = await world.owner(1, own)
+    world.stack.callback(may_end.set)
+    await sizes([owner], 1)
+    session = owner.parts[0].session.id
+    await world.client.sessions.end(session)
+    await poll(has_rejoined, interval=0.01)
+    for _ in range(3):  # As many round trips as acquiring the part would take.
+        await owner.client.kv.put(world.name, "")
+    may_end.set()
+    await sizes([owner], 1)
+    await until(lambda: len(events) >= 3)
+    assert events == ["began", "ended", "began"]
+
+
 async def test_a_failed_function_cancels_the_requests_that_wait_for_it(world: World) -> None:
     serves, must_fail = asyncio.Event(), asyncio.Event()
 

@@ -87,8 +87,7 @@ class World:
 
     async def http(self, timeout: float = 30) -> httpx.AsyncClient:
         transport = self.client.services.transport()
-        http = httpx.AsyncClient(transport=transport, base_url=f"http://{self.name}", timeout=timeout)
+        http = httpx.AsyncClient(
+            transport=transport, base_url=f"http://{self.name}", timeout=timeout
+        )
         return await self.stack.enter_async_context(http)
-
-    async def holders(self) -> int:
-        return len(await self.client.locks.list(f"{self.name}/"))
