@@ -131,15 +131,18 @@ class Fleet:
 @contextlib.asynccontextmanager
 async def fleet_of(size: int, folder: Path) -> AsyncIterator[Fleet]:
     """Run a fleet under load, and check afterwards what must hold whatever has happened."""
-    tls = TLS(ca=production.certificate("ca"))
-    with production.ProductionCluster(folder / "cluster", 3) as cluster:
+    options = {"tls": TLS(ca=production.certificate("ca")), "connect_timeout": 60}
+    cluster = production.ProductionCluster(folder / "cluster", 3)
+    with contextlib.ExitStack() as members:
+        members.callback(cluster.kill)
+        await asyncio.to_thread(cluster.start, 3 * processes.START_SECONDS)
         root = Password("root", production.ROOT_PASSWORD)
-        async with Client(*cluster.urls, tls=tls, auth=root) as setup:
+        async with Client(*cluster.urls, auth=root, **options) as setup:
             await setup.namespaces.add("shop")
             await setup.auth.add_user("shop", PASSWORD)
             await setup.auth.grant_role("shop", "shop-app")
         auth = Password("shop", PASSWORD)
-        async with Client(*cluster.urls, tls=tls, auth=auth, namespace="shop") as client:
+        async with Client(*cluster.urls, auth=auth, namespace="shop", **options) as client:
             fleet = Fleet(cluster, client, folder)
             async with fleet.stack, asyncio.TaskGroup() as callers:
                 for _ in range(size):
