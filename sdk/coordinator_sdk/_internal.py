@@ -83,7 +83,8 @@ def set_failure(served: ServedPort, check: str, reason: str) -> None:
 
 def instances_of(served: ServedPort) -> OwnInstances:
     """Return what the client of a port knows about its instances."""
-    return served._client._link.workers.instances
+    instances: OwnInstances = served._client._link.workers.instances
+    return instances
 
 
 def describe(served: ServedPort, **fields: Any) -> None:
