@@ -129,7 +129,9 @@ async def test_a_loss_cancels_the_requests_and_the_part_is_served_again(world: W
     await until(lambda: owner.starts == 2)
 
 
-async def test_a_lost_part_returns_only_after_its_whole_cleanup(world: World) -> None:
+async def test_a_lost_part_returns_only_after_its_whole_cleanup(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
     events, may_end = [], asyncio.Event()
 
     async def own(part: Part) -> None:
@@ -156,6 +158,7 @@ async def test_a_lost_part_returns_only_after_its_whole_cleanup(world: World) ->
     await sizes([owner], 1)
     await until(lambda: len(events) >= 3)
     assert events == ["began", "ended", "began"]
+    assert "Traceback" not in caplog.text
 
 
 async def test_a_failed_function_cancels_the_requests_that_wait_for_it(world: World) -> None:
