@@ -22,6 +22,7 @@ def body_of(kind: type[Any]) -> Any:
         "discovery.new": {"token": "0" * 32},
         "discovery.get": {"token": "0" * 32},
         "discovery.register": {"token": "0" * 32, "peer_urls": ["http://h:1"]},
+        "services.owner": {"leader": "x"},
         "schedules.set": {"every": "1s"},
         "quotas.set": {"namespace": "x"},
         "quotas.remove": {"namespace": "x"},

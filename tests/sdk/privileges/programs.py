@@ -115,6 +115,15 @@ async def shares(scene: Scene, client: Client) -> None:
         await scene.received("locks.acquire", times=2)
 
 
+async def shards(scene: Scene, client: Client) -> None:
+    """Serve a part, announce it, and hand it over in a drain."""
+    async with client.services.register(NAME) as instance:
+        client.groups.shards(NAME, 1)(lambda part: part.serve())
+        await scene.received("services.register", times=2)
+        await instance.drain()
+        await scene.received("groups.leave", "locks.release")
+
+
 async def registration(scene: Scene, client: Client) -> None:
     """Fail a health check, lose the session, and be removed by an operator."""
     health = {"is_healthy": True}

@@ -57,6 +57,11 @@ FEATURES = [
     Feature(programs.group, "lock:acquire session:open", "groups.follow groups.leave"),
     Feature(programs.shares, "lock:acquire session:open", "groups.join locks.acquire"),
     Feature(
+        programs.shards,
+        "lock:acquire service:register session:open",
+        "groups.join locks.acquire services.register services.watch groups.leave locks.release",
+    ),
+    Feature(
         programs.registration,
         "service:register session:open",
         "services.register services.set_status services.watch sessions.get",
