@@ -11,6 +11,7 @@ import contextlib
 import logging
 from collections import defaultdict
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from .._base.work import call_in_thread
@@ -39,6 +40,10 @@ if TYPE_CHECKING:
 
     from .._base.work import Work
     from .._parts.listing import Grants
+
+BATCH = 50
+BATCH_SECONDS = 0.01
+"""Parts start in batches with this pause, so that thousands of them cannot delay a renewal."""
 
 _log = logging.getLogger("coordinator_sdk")
 
@@ -119,12 +124,16 @@ class ShardWorker:
             answered(None)
             pauses.reset()
             self._assign(member.assigned)
-            await self._change.wait()
+            if len(self._assigned) < len(member.assigned):
+                await asyncio.sleep(BATCH_SECONDS)
+            else:
+                await self._change.wait()
 
     def _assign(self, numbers: frozenset[int]) -> None:
+        """Stop all other parts, and start the next batch of these."""
         for number in self._assigned.keys() - numbers:
             self._assigned.pop(number).cancel()
-        for number in numbers - self._assigned.keys():
+        for number in islice(numbers.difference(self._assigned), BATCH):
             task = self._assigned[number] = asyncio.create_task(self._own(number))
             self._running.add(task)
             task.add_done_callback(self._running.discard)

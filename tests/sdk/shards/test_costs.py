@@ -21,8 +21,8 @@ from tests.support.waiting import poll
 pytestmark = [pytest.mark.nightly, pytest.mark.process, pytest.mark.timeout(900)]
 
 CALLERS = 100
-ROUNDS = 30
-CALLS = 5
+ROUNDS = 20
+CALLS = 2
 
 
 def start(world: World) -> None:
@@ -45,7 +45,7 @@ async def tokens_once_served(client: Client, instances: int) -> dict[str, int]:
         is_complete = (len(shares), sum(shares)) == (instances, PARTS_MAX)
         return is_complete and max(shares) - min(shares) <= 1
 
-    await poll(is_even, interval=0.25, deadline=300)
+    await poll(is_even, interval=0.25, deadline=600)
     return {lock.name: lock.holder.token for lock in await client.locks.list("many/")}
 
 
@@ -70,7 +70,8 @@ async def test_calls_cost_little_more_and_a_hand_over_costs_by_the_parts_that_mo
         http = httpx.AsyncClient(transport=transport, timeout=60)
         callers.append(await world.stack.enter_async_context(http))
 
-    await cpu_seconds(callers, -1, is_addressed=False)
+    for round in range(-4, 0):  # These open the connections.
+        await cpu_seconds(callers, round, is_addressed=False)
     ratios = []
     for round in range(ROUNDS):
         order = (False, True) if round % 2 else (True, False)

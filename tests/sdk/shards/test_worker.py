@@ -18,6 +18,7 @@ from coordinator_sdk import (
     Part,
     sync,
 )
+from coordinator_sdk.groups._shards import BATCH
 from tests.sdk.shards.world import Owner, World
 from tests.support.waiting import poll, until
 
@@ -37,6 +38,13 @@ async def test_only_the_parts_that_move_are_restarted(world: World) -> None:
     await second.client.close()
     await sizes([first, second], 8, 0)
     assert (first.starts, second.starts) == (12, 4)
+
+
+async def test_many_parts_start_in_batches(world: World) -> None:
+    owner = await world.owner(5 * BATCH)
+    await until(lambda: owner.client._link.workers.campaigns)
+    assert len(owner.client._link.workers.campaigns) < 5 * BATCH
+    await sizes([owner], 5 * BATCH)
 
 
 @pytest.mark.parametrize("status", ["draining", "maintenance", "critical"])

@@ -48,7 +48,7 @@ class World:
     client: Client = field(init=False)
 
     async def connect(self) -> Client:
-        return await self.stack.enter_async_context(Client(self.url))
+        return await self.stack.enter_async_context(Client(self.url, connect_timeout=60))
 
     async def listen(self, app: Any) -> int:
         listener = self.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
