@@ -33,9 +33,21 @@ _log = logging.getLogger("coordinator_sdk")
 
 
 class Body:
-    """The code that a task runs from now until `end`, and that must not go on after a loss."""
+    """The code that a task runs from now until `end`, and that must not go on after a loss.
 
-    __slots__ = ("_cancellations", "_cancelling", "_generator", "_is_ended", "_timer", "task")
+    Attributes:
+        is_cleaning_up: Whether a stop has cancelled it, which counts as the first time for a loss.
+    """
+
+    __slots__ = (
+        "_cancellations",
+        "_cancelling",
+        "_generator",
+        "_is_ended",
+        "_timer",
+        "is_cleaning_up",
+        "task",
+    )
 
     def __init__(self, task: asyncio.Task[Any], generator: FrameType | None = None) -> None:
         """Begin a body; ``generator`` is the asynchronous generator that contains it, if any."""
@@ -43,14 +55,17 @@ class Body:
         self._generator = generator
         self._cancelling = count_cancellations(task)  # Earlier ones do not concern the body.
         self._cancellations = 0
-        self._is_ended = False
+        self._is_ended = self.is_cleaning_up = False
         self._timer: asyncio.Handle | None = None
 
     def cancel(self, message: str) -> None:
         """Cancel the body where it waits now or next, and every `CLEANUP_SECONDS` until it ends."""
         if self._is_ended or self._timer is not None or self.task.done():
             return
-        if self.task is asyncio.current_task():
+        if self.is_cleaning_up:
+            loop = self.task.get_loop()
+            self._timer = loop.call_later(CLEANUP_SECONDS, self._cancel_task, message)
+        elif self.task is asyncio.current_task():
             # The body has noticed the loss itself. A task that cancels itself cannot take that
             # back before Python 3.13, so the cancellation could hit the code after the body.
             self._timer = self.task.get_loop().call_soon(self._cancel_task, message)

@@ -137,8 +137,9 @@ async def test_a_loss_cancels_the_requests_and_the_part_is_served_again(world: W
     await until(lambda: owner.starts == 2)
 
 
+@pytest.mark.parametrize("is_stopping", [False, True])
 async def test_a_lost_part_returns_only_after_its_whole_cleanup(
-    world: World, caplog: pytest.LogCaptureFixture
+    world: World, is_stopping: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     events, may_end = [], asyncio.Event()
 
@@ -158,7 +159,12 @@ async def test_a_lost_part_returns_only_after_its_whole_cleanup(
     world.stack.callback(may_end.set)
     await sizes([owner], 1)
     session = owner.parts[0].session.id
+    if is_stopping:
+        await owner.registration.drain()
+        await sizes([owner], 0)
     await world.client.sessions.end(session)
+    await until(lambda: owner.registration.registrations == 2)
+    await owner.registration.passing()
     await poll(has_rejoined, interval=0.01)
     for _ in range(3):  # As many round trips as acquiring the part would take.
         await owner.client.kv.put(world.name, "")
