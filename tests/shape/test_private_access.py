@@ -53,7 +53,7 @@ INTERFACE = [
     Allowed(
         "_by_name services transports",
         "_pick_if_known _not_known_error _record_unreachable _record_response _record_success "
-        "_abandon",
+        "_abandon _pick_owner _no_owner_error",
         "The gRPC and HTTP adapters report each attempt to the picker.",
     ),
     Allowed(
@@ -92,7 +92,7 @@ INTERFACE = [
     ),
     Allowed(
         "_internal",
-        "_link _reporter _end _set_failure _describe _ticket",
+        "_link _reporter _end _set_failure _describe _ticket _client",
         "This module is the interface for the agent and the CLI.",
     ),
     Allowed(SERVER, "_internal", "The agent and the CLI reach the SDK's objects only through it."),
@@ -101,6 +101,7 @@ INTERFACE = [
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
         "protocol._cron protocol._filters protocol._topic_names _read_by_record "
         "config._document_type config._unknown_fields web._run_channel "
+        "protocol._owners _TICKET_WITH_PARTS "
         "_FAILED _refusal_reason _SDK_TICKET _SESSION_ENDED _TICKET_AFTER_FAILURE _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.semaphores import Semaphores
     from coordinator_sdk.services import Registration, Services, ServiceWatch
     from coordinator_sdk.sessions import Session, Sessions
-    from coordinator_sdk.shares import OwnParts, Share
+    from coordinator_sdk.shares import OwnParts, Part, Share
     from coordinator_sdk.signals import Listener, Question, Questions
     from coordinator_sdk.topics import Subscription, TopicReader, Topics
 
@@ -116,6 +116,34 @@ async def use_lock(lock: Lock) -> None:
             compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
         )
     )
+
+
+async def use_part(part: Part) -> None:
+    show(
+        part.asked_to_leave,
+        part.held,
+        part.lost,
+        part.name,
+        part.number,
+        part.owner,
+        part.position,
+        part.reason_lost,
+        part.shared,
+        part.token,
+    )
+    show(await part.acquire(timeout=1.5))
+    part.check()
+    show(part.guard())
+    await part.release(wait=False)
+    await part.share()
+    show(await part.try_acquire())
+    await part.extend(time_limit=30)
+    show(
+        await part.txn(
+            compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
+        )
+    )
+    await part.serve()
 
 
 async def use_lock_set(lock_set: LockSet) -> None:
@@ -597,7 +625,6 @@ async def use_groups(groups: Groups, session: Session) -> None:
     show(groups.shards("a", 1, ttl=1.5)(work))
     async with groups.part("a", "key") as part:
         show(part.number)
-        await part.serve()
 
 
 async def use_topics(topics: Topics, lock: Lock) -> None:

@@ -81,6 +81,7 @@ ERRORS: tuple[type[sdk.CoordinatorError], ...] = (
     sdk.LockLost,
     sdk.MembershipLost,
     sdk.MessageLost,
+    sdk.Misdirected,
     sdk.NoInstance,
     sdk.NoLeader,
     sdk.NoSpace,

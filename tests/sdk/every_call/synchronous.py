@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         LockSet,
         Namespaces,
         OwnParts,
+        Part,
         Question,
         Questions,
         Quotas,
@@ -139,6 +140,34 @@ def use_lock(lock: Lock) -> None:
             compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
         )
     )
+
+
+def use_part(part: Part) -> None:
+    show(
+        part.asked_to_leave,
+        part.held,
+        part.lost,
+        part.name,
+        part.number,
+        part.owner,
+        part.position,
+        part.reason_lost,
+        part.shared,
+        part.token,
+    )
+    show(part.acquire(timeout=1.5))
+    part.check()
+    show(part.guard())
+    part.release(wait=False)
+    part.share()
+    show(part.try_acquire())
+    part.extend(time_limit=30)
+    show(
+        part.txn(
+            compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
+        )
+    )
+    part.serve()
 
 
 def use_lock_set(lock_set: LockSet) -> None:
@@ -616,7 +645,6 @@ def use_groups(groups: Groups, session: Session) -> None:
     show(groups.shards("a", 1, ttl=1.5)(work))
     with groups.part("a", "key") as part:
         show(part.number)
-        part.serve()
 
 
 def use_topics(topics: Topics, lock: Lock) -> None:
