@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         LockSet,
         Namespaces,
         OwnParts,
+        Part,
         Question,
         Questions,
         Quotas,
@@ -141,6 +142,34 @@ def use_lock(lock: Lock) -> None:
     )
 
 
+def use_part(part: Part) -> None:
+    show(
+        part.asked_to_leave,
+        part.held,
+        part.lost,
+        part.name,
+        part.number,
+        part.owner,
+        part.position,
+        part.reason_lost,
+        part.shared,
+        part.token,
+    )
+    show(part.acquire(timeout=1.5))
+    part.check()
+    show(part.guard())
+    part.release(wait=False)
+    part.share()
+    show(part.try_acquire())
+    part.extend(time_limit=30)
+    show(
+        part.txn(
+            compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
+        )
+    )
+    part.serve()
+
+
 def use_lock_set(lock_set: LockSet) -> None:
     show(
         lock_set.asked_to_leave,
@@ -201,6 +230,7 @@ def use_leadership(leadership: Leadership) -> None:
         leadership.value,
     )
     show(leadership.campaign(timeout=1.5))
+    leadership.serve()
     leadership.check()
     show(leadership.guard())
     show(leadership.proclaim("a"))
@@ -563,6 +593,8 @@ def use_semaphores(semaphores: Semaphores) -> None:
 
 
 def use_elections(elections: Elections, session: Session) -> None:
+    with elections.term("a") as term:
+        show(term.token)
     show(elections.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(elections.hand_over("a", to="a", within=1.5, reason="why", token=1))
     show(
@@ -610,6 +642,9 @@ def use_groups(groups: Groups, session: Session) -> None:
     show(groups.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(groups.remove("a", "a", "why"))
     show(groups.share("a", 1, ttl=1.5, reason="why"))
+    show(groups.shards("a", 1, ttl=1.5)(work))
+    with groups.part("a", "key") as part:
+        show(part.number)
 
 
 def use_topics(topics: Topics, lock: Lock) -> None:
