@@ -162,6 +162,10 @@ def _operations() -> Iterator[str]:
     yield "/** The actions of domain permissions. */"
     yield f"export const ACTIONS = {json.dumps(auth.ACTIONS)} as const;"
     yield "export type Action = (typeof ACTIONS)[number];"
+    yield "/** The actions whose objects have no namespace, or no name. */"
+    for name in ("WITHOUT_NAMESPACE", "WITHOUT_NAME"):
+        actions = json.dumps(sorted(getattr(auth, name)))
+        yield f"export const {name}: readonly string[] = {actions};"
     yield ""
     yield "/** The domains with grants, which therefore have a history of holders. */"
     yield f"export const GRANT_DOMAINS = {json.dumps(tickets.GRANT_DOMAINS)} as const;"

@@ -23,7 +23,12 @@ from coordinator.api.retries import was_decided
 from coordinator.api.route import Route
 from coordinator.node.node import Node
 from coordinator.operations import login, role_rules
-from coordinator.state.permissions.commands import check_action, check_lengths, check_names
+from coordinator.state.permissions.commands import (
+    check_action,
+    check_lengths,
+    check_names,
+    explain_useless,
+)
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,
@@ -150,7 +155,7 @@ def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
         ),
         auth.RoleGrant: Change(
             _check_permission,
-            admit=_accept_topic_pattern,
+            admit=_admit_grant,
             route=Route(
                 "POST /roles/{role}/grant",
                 "Grant a permission to a role",
@@ -319,6 +324,17 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
             if "*" in getattr(op.domain, field)[:-1]:
                 rule = f"`*` is only allowed at the end of a permission's {field}"
                 raise InvalidRequest(rule, field=f"domain.{field}")
+
+
+def _admit_grant(connection: Connection, id: int, op: auth.RoleGrant) -> None:
+    """Refuse a new permission that can allow nothing. A script may repeat an earlier grant."""
+    _accept_topic_pattern(connection, id, op)
+    if op.domain is None or not (reason := explain_useless(op.domain)):
+        return
+    authorize(connection.node, connection.caller, op)  # The answer reveals what the role has.
+    role = connection.node.machine.auth.roles.get(op.role)
+    if role is None or op.domain not in role.domains:
+        raise InvalidRequest(reason, field=reason.partition(":")[0])
 
 
 def _accept_topic_pattern(

@@ -136,8 +136,8 @@ def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) 
     assert run("role", "grant-permission", "jobs", "lock:steal", "default", "x")[0] == 1
     assert run("role", "add", "vain")[0] == 0
     in_vain = run("role", "grant-permission", "vain", "session:open", "default", "*")
-    assert in_vain[:2] == (0, "Role vain updated\n")
-    assert in_vain[2].startswith("Warning: session:open has no namespace, so this")
+    assert in_vain[:2] == (1, "")
+    assert "session:open has no namespace" in in_vain[2]
     shown = "Role jobs\nKV Read:\nKV Write:\nActions:\n\tlock:acquire default jobs/*\n"
     assert run("role", "get", "jobs")[1] == shown + "\tsession:open * *\n"
     printed = json.loads(run("role", "get", "jobs", "-w", "json")[1])

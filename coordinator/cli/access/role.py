@@ -9,13 +9,11 @@ from coordinator.cli.errors import UsageError
 from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.keys import kv
 from coordinator.cli.usage import conflict
-from coordinator.state.permissions.commands import explain_useless
 from coordinator_sdk.auth import ACCESS, Auth
 from coordinator_sdk.protocol.auth import (
     ACTIONS,
     ROOT,
     Access,
-    DomainPermission,
     KeyPermission,
     RoleInfo,
 )
@@ -144,8 +142,6 @@ async def grant_permission(context: Context) -> None:
         async with context.client() as client:
             await client.auth.allow(args[0], args[1], namespace, name)
             output.confirm(context, client, f"Role {args[0]} updated")
-        if reason := explain_useless(DomainPermission(args[1], namespace, name)):
-            output.notify(f"Warning: {reason}")
         return
     context.arguments(3, None)
     access = args[1].lower()

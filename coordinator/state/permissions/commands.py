@@ -201,19 +201,10 @@ def check_action(action: str) -> None:
         raise InvalidRequest("domain.action: there is no such action", field="domain.action")
 
 
-_WITHOUT_OBJECT: Final = ("lease:use", "cluster:admin", "auth:admin", "backup:save")
-WITHOUT_NAMESPACE: Final = frozenset(
-    ("session:open", "session:read", "session:operate", *_WITHOUT_OBJECT)
-)
-"""Actions whose objects have no namespace."""
-WITHOUT_NAME: Final = frozenset(("discovery:create", "discovery:join", *_WITHOUT_OBJECT))
-"""Actions whose objects have no name."""
-
-
 def explain_useless(permission: auth.DomainPermission) -> str:
     """Explain why a permission allows nothing: its namespace or name can never match.
 
-    The cluster accepts such a permission, because it grants nothing unintended.
+    Members refuse to propose such a grant, but stored logs and roles may contain one.
 
     Returns:
         The reason and a remedy; empty if the permission can allow something.
@@ -223,14 +214,14 @@ def explain_useless(permission: auth.DomainPermission) -> str:
     if rest == "*":
         actions = {action for action in auth.ACTIONS if action.startswith(f"{kind}:")}
     for field, text, lacking in (
-        ("namespace", permission.namespace, WITHOUT_NAMESPACE),
-        ("name", permission.name, WITHOUT_NAME),
+        ("namespace", permission.namespace, auth.WITHOUT_NAMESPACE),
+        ("name", permission.name, auth.WITHOUT_NAME),
     ):
         if text not in ("", "*") and actions <= lacking:
             return (
-                f"{permission.action} has no {field}, so this permission allows nothing: "
-                f"omit the {field}, or use `*`"
+                f"domain.{field}: {permission.action} has no {field}, so this permission would not "
+                f"work; omit the {field}, or use `*`"
             )
-        if not text and not actions & (lacking | {"cluster:read"}):
-            return f"an empty {field} never matches, so this allows nothing: use `*` for all"
+        if not text and not actions & lacking:
+            return f"domain.{field}: an empty {field} never matches; use `*` for all"
     return ""

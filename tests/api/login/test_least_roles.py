@@ -17,8 +17,8 @@ import pytest
 import pytest_asyncio
 
 from coordinator.domains import apis
-from coordinator.state.permissions.commands import WITHOUT_NAME, WITHOUT_NAMESPACE
 from coordinator_sdk import ApiKey, Client, NotFound, Password, PermissionDenied
+from coordinator_sdk.protocol.auth import WITHOUT_NAME, WITHOUT_NAMESPACE
 from tests.support.reference_pages import page_name
 from tests.support.users import PASSWORD, guarded
 
