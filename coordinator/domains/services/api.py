@@ -159,9 +159,11 @@ API = DomainApi(
             route=Route(
                 "PUT /services/{service:path}/instances/{instance}/status",
                 "Set the status of an instance",
-                raises=(errors.NotFound,),
+                raises=(errors.NotFound, errors.Conflict),
                 example={"status": "maintenance", "reason": "kernel update"},
                 descriptions={
+                    "if_operator": "Fail unless `sources.operator` of the instance has this value.",
+                    "if_host": "Fail unless `sources.host` of the instance has this value.",
                     "session": (
                         "A service that reports its own status must send its session. Without a "
                         "session, the request counts as an operator's and can end maintenance."

@@ -14,7 +14,7 @@ from coordinator.domains.services import model
 from coordinator.domains.services.model import StoredInstance, StoredSources
 from coordinator.state.domain import store_record
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import NotFound, NotHeld
+from coordinator_sdk.errors import Conflict, NotFound, NotHeld
 from coordinator_sdk.protocol.services import (
     CRITICAL,
     MAINTENANCE,
@@ -61,6 +61,17 @@ def check_owner(record: KeyValue, command: InstanceCommand, *sessions: int) -> N
             service=command.service,
             instance=command.instance,
             session=f"{record.lease:016x}",
+        )
+
+
+def check_expected(sources: StatusSources, command: ServiceSetStatus) -> None:
+    """Raise `Conflict` unless operators have set what a command expects."""
+    is_same_operator = command.if_operator in (None, sources.operator)
+    if not is_same_operator or command.if_host not in (None, sources.host):
+        raise Conflict(
+            f"the status of instance {command.instance!r} has been changed since it was read",
+            service=command.service,
+            instance=command.instance,
         )
 
 

@@ -42,6 +42,7 @@ from coordinator.state.domain import DomainTxn, ListableRecords, Records, store_
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
+from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import (
     Retention,
@@ -340,6 +341,14 @@ def read_topic(records: Records, namespace: str, topic: str) -> TopicRecord | No
     """Read the record of a topic, which may be that of a deleted one; None if there is none."""
     stored = records.get(topic_key(namespace, topic))
     return None if stored is None else decode_topic(stored.value)
+
+
+def find_topic(records: Records, namespace: str, topic: str) -> TopicRecord:
+    """Read the record of a topic; raise `NotFound` if it does not exist."""
+    record = read_topic(records, namespace, topic)
+    if record is None or record.is_deleted:
+        raise NotFound(f"topic {topic!r} does not exist", topic=topic)
+    return record
 
 
 def first_message(records: Records, namespace: str, topic: str, first: int) -> KeyValue | None:

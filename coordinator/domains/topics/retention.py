@@ -108,7 +108,7 @@ def find_pushed_out(
     start, end = model.messages(namespace, topic)
     pushed_out = []
     for message in txn.scan(start, end, model.PUBLISH_TRIM_MAX + 1):
-        if not _is_over(record, message.key, message.value, sequence, cumulative):
+        if not is_over(record, message.key, message.value, sequence, cumulative):
             break
         pushed_out.append(message)
     if not pushed_out:
@@ -137,7 +137,7 @@ def start_trimming(txn: DomainTxn, namespace: str, topic: str, record: TopicReco
         model.write_topic(txn, namespace, topic, record)
 
 
-def _is_over(record: TopicRecord, key: bytes, value: bytes, last: int, cumulative: int) -> bool:
+def is_over(record: TopicRecord, key: bytes, value: bytes, last: int, cumulative: int) -> bool:
     """Return whether to delete a message: it is marked as gone, or exceeds a limit.
 
     The newest message never exceeds a limit.
@@ -173,7 +173,7 @@ def trim(
     def is_excess(message: KeyValue) -> bool:
         sequence = model.sequence_of(message.key)
         is_expired = sequence <= expired_up_to and (sequence != last or may_last_expire)
-        return _is_over(record, message.key, message.value, last, cumulative) or is_expired
+        return is_over(record, message.key, message.value, last, cumulative) or is_expired
 
     over, excess = 0, list(takewhile(is_excess, oldest))
     up_to = model.sequence_of(excess[-1].key) if excess else 0

@@ -12,6 +12,7 @@ import pytest
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import DOMAIN
 from coordinator_sdk._base.health import CHECK_FAILURES, CHECK_SUCCESSES, HealthCheck
+from coordinator_sdk.errors import Conflict
 from coordinator_sdk.protocol.services import ServiceRegister, ServiceSetStatus, StatusReport
 from coordinator_sdk.services._incarnation import listening_sockets
 from tests.domains.fake_txn import FakeMachine
@@ -45,6 +46,16 @@ def test_a_drain_outlasts_workers_but_not_their_server(machine: FakeMachine) -> 
     register(machine, 3, incarnation=["new"])
     assert status(machine) == "passing"
     assert not machine.timers
+
+
+@pytest.mark.parametrize("is_host", [False, True])
+def test_a_stale_status_is_refused(machine: FakeMachine, is_host: bool) -> None:
+    """Another operator has drained the instance, or its host, since it was read."""
+    register(machine, 1)
+    machine.apply(ServiceSetStatus(*NAMES, "draining", host_drain=is_host, if_operator=""))
+    with pytest.raises(Conflict):
+        machine.apply(ServiceSetStatus(*NAMES, "passing", if_operator="", if_host=""))
+    assert status(machine) == "draining"
 
 
 def test_the_incarnation_is_stored_but_not_shown(machine: FakeMachine) -> None:

@@ -296,6 +296,11 @@ export interface ConsumerActivityGet {
   name: string;
 }
 
+export interface ConsumerExcessGet {
+  namespace?: string;
+  name: string;
+}
+
 export interface ConsumerGroupFollow {
   namespace?: string;
   name: string;
@@ -355,6 +360,7 @@ export interface ConsumerGroupListResult {
 export interface ConsumerGroupRemove {
   namespace?: string;
   name: string;
+  if_created_ms?: number | null;
 }
 
 export interface ConsumerGroupResult {
@@ -385,6 +391,7 @@ export interface ConsumerGroupSet {
   backoff_max_ms?: number | null;
   joins?: boolean;
   discard?: boolean;
+  if_settings?: ExpectedSettings | null;
 }
 
 export interface ConsumerGroupSetResult {
@@ -433,10 +440,20 @@ export interface DeadLetter {
   headers: Record<string, string>;
 }
 
+export interface DeadLetterCount {
+  count: number;
+}
+
 export interface DeadLetterDrop {
   namespace?: string;
   name: string;
   ids?: string[];
+}
+
+export interface DeadLetterDropAll {
+  namespace?: string;
+  name: string;
+  up_to_revision?: number;
 }
 
 export interface DeadLetterList {
@@ -457,6 +474,12 @@ export interface DeadLetterReplay {
   namespace?: string;
   name: string;
   ids?: string[];
+}
+
+export interface DeadLetterReplayAll {
+  namespace?: string;
+  name: string;
+  up_to_revision?: number;
 }
 
 export interface DeadLetterResult {
@@ -705,6 +728,22 @@ export interface Event {
   type: "put" | "delete";
   kv: KeyValue;
   prev_kv: KeyValue | null;
+}
+
+export interface Excess {
+  messages: number;
+  held: number;
+}
+
+export interface ExpectedSettings {
+  created_ms?: number | null;
+  ack_within_ms?: number | null;
+  tries?: number | null;
+  ordered_by?: string | null;
+  headers?: Record<string, string> | null;
+  hold?: boolean | null;
+  backoff_ms?: number | null;
+  backoff_max_ms?: number | null;
 }
 
 export interface FindingProcess {
@@ -2361,6 +2400,8 @@ export interface ServiceSetStatus {
   session?: Id;
   report?: StatusReport | null;
   host_drain?: boolean;
+  if_operator?: string | null;
+  if_host?: string | null;
 }
 
 export interface ServiceSnapshot {
@@ -2566,6 +2607,7 @@ export interface TopicCreate {
   keep?: string[];
   reset?: string[];
   if_created_ms?: number | null;
+  if_retention?: RetentionParams | null;
 }
 
 export interface TopicDelete {
@@ -2578,6 +2620,14 @@ export interface TopicDrain {
   namespace?: string;
   pattern: string;
   stream: number;
+}
+
+export interface TopicExcessGet {
+  namespace?: string;
+  topic: string;
+  max_age_ms?: number;
+  max_messages?: number;
+  max_bytes?: number;
 }
 
 export interface TopicGap {
@@ -2981,6 +3031,8 @@ export interface Operations {
   "consumers.connected": { params: ConnectedConsumersGet; result: ConnectedConsumers; item: never };
   "consumers.dead": { params: DeadLetterList; result: DeadLetterListResult; item: never };
   "consumers.drop": { params: DeadLetterDrop; result: DeadLetterResult; item: never };
+  "consumers.drop_all": { params: DeadLetterDropAll; result: DeadLetterCount; item: never };
+  "consumers.excess": { params: ConsumerExcessGet; result: Excess; item: never };
   "consumers.follow": { params: ConsumerGroupFollow; result: null; item: MessagesReady };
   "consumers.get": { params: ConsumerGroupGet; result: ConsumerGroupInfo; item: never };
   "consumers.in_flight": { params: InFlightList; result: InFlightListResult; item: never };
@@ -2989,6 +3041,7 @@ export interface Operations {
   "consumers.positions": { params: ConsumerPositionList; result: ConsumerPositionListResult; item: never };
   "consumers.remove": { params: ConsumerGroupRemove; result: ConsumerGroupResult; item: never };
   "consumers.replay": { params: DeadLetterReplay; result: DeadLetterResult; item: never };
+  "consumers.replay_all": { params: DeadLetterReplayAll; result: DeadLetterCount; item: never };
   "consumers.rewind": { params: ConsumerGroupRewind; result: ConsumerGroupResult; item: never };
   "consumers.set": { params: ConsumerGroupSet; result: ConsumerGroupSetResult; item: never };
   "consumers.settle": { params: MessageSettle; result: MessagesSettled; item: never };
@@ -3115,6 +3168,7 @@ export interface Operations {
   "topics.delete": { params: TopicDelete; result: TopicResult; item: never };
   "topics.delete_rule": { params: RetentionRuleDelete; result: TopicResult; item: never };
   "topics.drain": { params: TopicDrain; result: null; item: never };
+  "topics.excess": { params: TopicExcessGet; result: Excess; item: never };
   "topics.get": { params: TopicGet; result: TopicInfo; item: never };
   "topics.last": { params: TopicLast; result: TopicLastResult; item: never };
   "topics.list": { params: TopicList; result: TopicListResult; item: never };
@@ -3243,11 +3297,14 @@ export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set([
 ]);
 
 /** The operations that bypass the log; never resend them. */
-export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set(["last_will", "topics.drain", "topics.reply", "topics.request", "topics.signal"]);
+export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set(["consumers.drop_all", "consumers.replay_all", "last_will", "topics.drain", "topics.reply", "topics.request", "topics.signal"]);
 
 /** The actions of domain permissions. */
 export const ACTIONS = ["lock:acquire", "lock:read", "lock:force-release", "service:register", "service:read", "service:operate", "topic:publish", "topic:read", "topic:subscribe", "topic:operate", "election:campaign", "election:read", "election:operate", "job:run", "job:read", "job:operate", "discovery:create", "discovery:join", "limit:take", "limit:read", "limit:operate", "schedule:serve", "schedule:read", "schedule:operate", "session:open", "session:read", "session:operate", "lease:use", "quota:read", "cluster:read", "cluster:admin", "auth:admin", "backup:save"] as const;
 export type Action = (typeof ACTIONS)[number];
+/** The actions whose objects have no namespace, or no name. */
+export const WITHOUT_NAMESPACE: readonly string[] = ["auth:admin", "backup:save", "cluster:admin", "cluster:read", "lease:use", "session:open", "session:operate", "session:read"];
+export const WITHOUT_NAME: readonly string[] = ["auth:admin", "backup:save", "cluster:admin", "cluster:read", "discovery:create", "discovery:join", "lease:use", "quota:read"];
 
 /** The domains with grants, which therefore have a history of holders. */
 export const GRANT_DOMAINS = ["locks", "semaphores", "elections", "groups", "jobs", "schedules"] as const;
@@ -3255,7 +3312,7 @@ export type GrantDomain = (typeof GRANT_DOMAINS)[number];
 
 /** The operations that have each of the common parameters. */
 export const OPERATIONS_WITH = {
-  namespace: ["cluster.blame", "cluster.grants", "cluster.recent_locks", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
+  namespace: ["cluster.blame", "cluster.grants", "cluster.recent_locks", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.drop_all", "consumers.excess", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.replay_all", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.excess", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
   page: ["consumers.dead", "consumers.in_flight", "consumers.list", "consumers.positions", "elections.list", "groups.list", "jobs.list", "latches.list", "leases.list", "limits.list", "locks.list", "namespaces.list", "quotas.usage", "schedules.list", "semaphores.list", "services.discover", "services.list", "sessions.list", "topics.last", "topics.list", "topics.planned"],
   revision: ["cluster.hash", "consumers.get", "consumers.list", "discovery.get", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.compact", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.list", "topics.rules"],
   serializable: ["consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read", "topics.rules"],
