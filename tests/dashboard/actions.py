@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from tests.dashboard import scenes
+from tests.dashboard import crowds, scenes
 from tests.dashboard.scenes import PASSWORD, Scene
 
 Step = Callable[[Scene], object]
@@ -20,6 +20,7 @@ class Action:
         source: The component that makes the change.
         operation: The change that it sends.
         page: The path of the page that offers it.
+        before: What to enter in the page to enable the button, like ``fields``.
         button: The button that opens its dialog, or that acts if there is no ``verb``.
         row: A text in the table row that has the button, if several rows have one.
         verb: The dialog's button.
@@ -30,11 +31,18 @@ class Action:
         meanwhile: What another operator does while the dialog is open: takes the name of a new
             object, or changes the shown one. The action must then fail, and change nothing.
         is_complete: Whether the untouched form is enough to act.
+        first: What another tab does while the dialog is open: a row of the table, and fields that
+            replace that row's. The action must then fail, and change nothing. By default, it is
+            the same action. None if that would not make this one stale.
+        crowd: Creates a thousand more objects of its kind; None if there cannot be so many, or its
+            page reads only the one.
+        after_in_crowd: The state after the action among them, if that differs from ``after``.
     """
 
     source: str
     operation: str
     page: str
+    before: Mapping[str, str] = field(default_factory=dict)
     button: str
     row: str = ""
     verb: str = ""
@@ -44,6 +52,9 @@ class Action:
     after: object
     meanwhile: Step | None
     is_complete: bool = False
+    first: tuple[str, Mapping[str, str]] | None = ("", {})
+    crowd: crowds.Crowd | None = None
+    after_in_crowd: object = None
 
 
 NAME = {"Type": "<name>"}
@@ -61,10 +72,14 @@ def _status(button: str, before: str, after: str) -> Action:
         fields={"Reason": reason} if reason else {},
         prepare=partial(scenes.instance, status=before),
         state=lambda s: [
-            each.status for each in s.client.services.discover(s.name, statuses=["*"])
+            each.status
+            for each in s.client.services.discover(s.name, statuses=["*"])
+            if each.instance == "one"
         ],
         after=[after],
         meanwhile=lambda s: s.client.services.set_status(s.name, "one", after, reason=reason),
+        first=("drain", {}) if after == "passing" else ("start maintenance", {}),
+        crowd=crowds.INSTANCES,
         is_complete=True,
     )
 
@@ -84,6 +99,7 @@ MAIN = {
         state=lambda s: s.client.locks.get(s.name).holder,
         after=None,
         meanwhile=scenes.lock,
+        crowd=crowds.LOCKS,
     ),
     "hand over a lock": Action(
         source="ui/HandOver",
@@ -97,6 +113,7 @@ MAIN = {
         after="lunch",
         meanwhile=lambda s: s.held.release(),
         is_complete=True,
+        crowd=crowds.LOCKS,
     ),
     "remove a leader": Action(
         source="ui/Revoke",
@@ -109,6 +126,7 @@ MAIN = {
         state=lambda s: s.client.elections.get(s.name).leader,
         after=None,
         meanwhile=scenes.leader,
+        crowd=crowds.ELECTIONS,
     ),
     "hand over a leadership": Action(
         source="ui/HandOver",
@@ -122,6 +140,7 @@ MAIN = {
         after="lunch",
         meanwhile=lambda s: s.held.resign(),
         is_complete=True,
+        crowd=crowds.ELECTIONS,
     ),
     "create a topic": Action(
         source="panels/topics/Keep",
@@ -133,6 +152,7 @@ MAIN = {
         state=lambda s: s.client.topics.get(s.name).retention.max_messages,
         after=1,
         meanwhile=scenes.topic,
+        crowd=crowds.TOPICS,
     ),
     "change a retention": Action(
         source="panels/topics/Keep",
@@ -145,6 +165,8 @@ MAIN = {
         state=lambda s: s.client.topics.get(s.name).messages,
         after=1,
         meanwhile=lambda s: s.client.topics.delete(s.name),
+        crowd=crowds.TOPICS,
+        first=("", {"Maximum number": "5000"}),
     ),
     "delete a topic": Action(
         source="panels/topics/Item",
@@ -157,6 +179,7 @@ MAIN = {
         state=lambda s: s.client.topics.get(s.name).messages,
         after="not_found",
         meanwhile=scenes.topic_again,
+        crowd=crowds.TOPICS,
     ),
     "publish": Action(
         source="panels/topics/Publish",
@@ -167,6 +190,7 @@ MAIN = {
         state=lambda s: [each.headers for each in s.client.topics.read(s.name).messages],
         after=[{"region": "eu", "url": "a=b"}],
         meanwhile=None,
+        crowd=crowds.TOPICS,
     ),
     "cancel a delayed message": Action(
         source="panels/topics/Planned",
@@ -190,6 +214,8 @@ MAIN = {
         after=2,
         meanwhile=None,
         is_complete=True,
+        crowd=crowds.dead_letters,
+        after_in_crowd=1002,
     ),
     "edit a document": Action(
         source="panels/config/Edit",
@@ -202,6 +228,8 @@ MAIN = {
         state=lambda s: [(each.value, each.reason) for each in s.client.config.history(s.name)],
         after=[({"size": 2}, "more"), ({"size": 1}, "")],
         meanwhile=lambda s: s.client.config.put(s.name, {"size": 3}, share=10),
+        crowd=crowds.DOCUMENTS,
+        first=("", {"Value": '{"size": 3}'}),
     ),
     "add a user": Action(
         source="panels/access/NewName",
@@ -213,6 +241,7 @@ MAIN = {
         state=lambda s: s.name in s.client.auth.users() and scenes.accepts(s, s.name, "second"),
         after=True,
         meanwhile=scenes.user,
+        crowd=crowds.USERS,
     ),
     "grant keys": Action(
         source="panels/access/Grant",
@@ -243,6 +272,7 @@ def _schedule(button: str, verb: str, operation: str, state: Step, after: object
         after=after,
         meanwhile=lambda s: getattr(s.client.schedules, operation.replace("run", "remove"))(s.name),
         is_complete=operation != "remove",
+        first=None if operation == "run" else ("", {}),
     )
 
 
@@ -274,6 +304,7 @@ OTHERS = {
         state=lambda s: sum(each.taken for each in s.client.semaphores.list(s.name)),
         after=0,
         meanwhile=scenes.permit,
+        crowd=crowds.SEMAPHORES,
     ),
     "remove a participant": Action(
         source="ui/Revoke",
@@ -289,7 +320,7 @@ OTHERS = {
     ),
     "replay all dead letters": Action(
         source="panels/consumers/Letters",
-        operation="consumers.replay",
+        operation="consumers.replay_all",
         page="consumers/<name>",
         button="Replay all",
         prepare=scenes.dead_letters,
@@ -297,6 +328,7 @@ OTHERS = {
         after=0,
         meanwhile=None,
         is_complete=True,
+        crowd=crowds.dead_letters,
     ),
     "delete a dead letter": Action(
         source="panels/consumers/Letters",
@@ -309,10 +341,12 @@ OTHERS = {
         after=2,
         meanwhile=scenes.other_dead_letters,
         is_complete=True,
+        crowd=crowds.dead_letters,
+        after_in_crowd=1002,
     ),
     "delete all dead letters": Action(
         source="panels/consumers/Letters",
-        operation="consumers.drop",
+        operation="consumers.drop_all",
         page="consumers/<name>",
         button="Delete all…",
         verb="Delete all",
@@ -321,6 +355,7 @@ OTHERS = {
         state=_dead,
         after=0,
         meanwhile=scenes.other_dead_letters,
+        crowd=crowds.dead_letters,
     ),
     "change a consumer group": Action(
         source="panels/consumers/Settings",
@@ -333,9 +368,11 @@ OTHERS = {
         state=lambda s: s.client.consumers.get(s.name).tries,
         after=77,
         meanwhile=scenes.group_again,
+        crowd=crowds.GROUPS,
+        first=("", {"Maximum attempts": "5", "Seconds": "99"}),
     ),
     "delete a consumer group": Action(
-        source="panels/consumers/Group",
+        source="panels/consumers/Remove",
         operation="consumers.remove",
         page="consumers/<name>",
         button="Delete…",
@@ -345,6 +382,7 @@ OTHERS = {
         state=_dead,
         after="not_found",
         meanwhile=scenes.group_again,
+        crowd=crowds.GROUPS,
     ),
     "delete a job's result": Action(
         source="panels/jobs/Job",
@@ -369,6 +407,7 @@ OTHERS = {
         state=lambda s: s.client.latches.get(s.name).arrived,
         after=0,
         meanwhile=lambda s: s.client.latches.reset(s.name),
+        crowd=crowds.LATCHES,
     ),
     "run a schedule": _schedule("Run now…", "Run now", "run", lambda it: len(it.runs), 1),
     "pause a schedule": _schedule("Pause…", "Pause", "pause", lambda it: it.paused, True),
@@ -408,6 +447,7 @@ OTHERS = {
         state=_value,
         after=b"mine",
         meanwhile=_overwrite,
+        crowd=crowds.KEYS,
     ),
     "edit a key": Action(
         source="panels/keys/Edit",
@@ -420,6 +460,8 @@ OTHERS = {
         state=_value,
         after=b"mine",
         meanwhile=_overwrite,
+        crowd=crowds.KEYS,
+        first=("", {"Value": "theirs"}),
     ),
     "restore a key": Action(
         source="panels/keys/Edit",
@@ -432,6 +474,7 @@ OTHERS = {
         after=b"first",
         meanwhile=_overwrite,
         is_complete=True,
+        crowd=crowds.KEYS,
     ),
     "delete a key": Action(
         source="panels/keys/Key",
@@ -444,6 +487,8 @@ OTHERS = {
         state=_value,
         after=None,
         meanwhile=_overwrite,
+        crowd=crowds.KEYS,
+        first=("edit a key", {}),
     ),
     "delete a document": Action(
         source="panels/keys/Key",
@@ -458,6 +503,7 @@ OTHERS = {
         ],
         after=[b"another program's"],
         meanwhile=lambda s: s.client.config.put(s.name, {"size": 3}),
+        crowd=crowds.DOCUMENTS,
     ),
     "lower a retention that a group holds": Action(
         source="panels/topics/Keep",
@@ -470,6 +516,8 @@ OTHERS = {
         state=lambda s: ((it := s.client.topics.get(s.name)).retention.max_messages, it.messages),
         after=(1, 3),
         meanwhile=None,
+        crowd=crowds.TOPICS,
+        first=("", {"Maximum number": "100000", "Maximum age": "48"}),
     ),
     "add a role": Action(
         source="panels/access/NewName",
@@ -481,6 +529,7 @@ OTHERS = {
         state=lambda s: s.client.auth.role(s.name).keys,
         after=[],
         meanwhile=scenes.user,
+        crowd=crowds.ROLES,
     ),
     "delete a role": Action(
         source="panels/access/Role",
@@ -528,6 +577,20 @@ OTHERS = {
         state=lambda s: len(s.client.auth.user(s.name).roles),
         after=1,
         meanwhile=None,
+        crowd=crowds.ROLES,
+    ),
+    "grant root": Action(
+        source="panels/access/User",
+        operation="users.grant_role",
+        page="access/user/<name>",
+        before={"Grant a role": "root"},
+        button="Grant",
+        verb="Grant root",
+        fields=NAME,
+        prepare=scenes.user,
+        state=lambda s: s.client.auth.user(s.name).roles,
+        after=["root"],
+        meanwhile=lambda s: s.client.auth.grant_role(s.name, "root"),
     ),
     "revoke a role": Action(
         source="panels/access/User",
@@ -552,6 +615,7 @@ OTHERS = {
         state=lambda s: scenes.accepts(s, s.name, "second"),
         after=True,
         meanwhile=lambda s: s.client.auth.delete_user(s.name),
+        first=None,
     ),
     "delete a user": Action(
         source="panels/access/User",
@@ -576,6 +640,7 @@ OTHERS = {
         state=lambda s: [key.label for key in s.client.auth.keys() if key.user == s.name],
         after=["deploy"],
         meanwhile=lambda s: s.client.auth.delete_user(s.name),
+        first=None,
     ),
     "revoke an API key": Action(
         source="panels/access/ApiKeys",
@@ -600,6 +665,7 @@ OTHERS = {
         state=lambda s: s.client.kv.range(s.name, revision=int(s.id) - 1).count,
         after="compacted",
         meanwhile=None,  # The form itself refuses a revision that has been compacted.
+        first=None,
     ),
     "clear an alarm": Action(
         source="panels/cluster/Alarms",

@@ -23,6 +23,13 @@ def log_in(tab: Tab, user: str, password: str) -> None:
     dialog.get_by_role("button", name="Log in").click()
 
 
+def record_frames(tab: Tab, frames: list[str]) -> None:
+    """Append to a list what the tab sends on the connections that it opens from now on."""
+    tab.page.on(
+        "websocket", lambda socket: socket.on("framesent", lambda sent: frames.append(str(sent)))
+    )
+
+
 def token_of(tab: Tab) -> str:
     """Return the token that the tabs share."""
     token: str = tab.page.evaluate("JSON.parse(localStorage.coordinatorToken).token")

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 
 import pytest
 from playwright.sync_api import Browser, Locator, expect
@@ -13,15 +14,24 @@ from playwright.sync_api import Browser, Locator, expect
 from coordinator_sdk import CoordinatorError
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, running_cluster
-from tests.dashboard import scenes
+from tests.dashboard import crowds, scenes
 from tests.dashboard.actions import ACTIONS, LOGINS, MAIN, Action
 from tests.dashboard.browser import ROOT, WEB, Tab, tab_of
 from tests.dashboard.scenes import PASSWORD, Scene
-from tests.dashboard.steps import log_in
+from tests.dashboard.steps import log_in, record_frames
 from tests.support.production import PASSWORD_COST
 
 FORM = "form => [...form.querySelectorAll('input, select, textarea')].map((field) => field.value)"
 ROWS = [pytest.param(name, marks=[] if name in MAIN else pytest.mark.nightly) for name in ACTIONS]
+CROWD = 1000
+"""With the object under test, this is more than one page of any list."""
+
+
+def rows(names: Iterable[str], *sample: str) -> list[object]:
+    """Return the rows of a column; CI runs only a sample."""
+    return [
+        pytest.param(name, marks=[] if name in sample else pytest.mark.nightly) for name in names
+    ]
 
 
 def test_every_action_has_a_row() -> None:
@@ -67,10 +77,10 @@ def guarded(name: str, request: pytest.FixtureRequest) -> Iterator[ClusterProces
 class Trial:
     """One action on one object, in a tab."""
 
-    def __init__(self, tab: Tab, action: Action, scene: Scene) -> None:
+    def __init__(self, tab: Tab, action: Action, scene: Scene, filters: str = "") -> None:
         self.action, self.scene, self.tab = action, scene, tab
         action.prepare(scene)
-        tab.open(*scene.text(action.page).split("/", 2))
+        tab.open(*scene.text(action.page).split("/", 2), filters=filters)
         area = tab.page.locator("nav") if action.source.startswith("shell") else tab.content
         if action.row:
             area = area.locator(f"tr[data-member='{scene.text(action.row)}']")
@@ -86,21 +96,29 @@ class Trial:
             return error.code
 
     def open(self) -> None:
+        self._enter(self.tab.content, self.action.before)
         if self.action.verb:
             self.button.click()
         expect(self.confirmation).to_be_visible()
 
     def fill(self) -> None:
-        for label, text in self.action.fields.items():
-            field = self._field(label)
+        self._enter(self.form, self.action.fields)
+
+    def _enter(self, area: Locator, texts: Mapping[str, str]) -> None:
+        for label, text in texts.items():
+            fields = area.locator("input, select, textarea")
+            field = area.get_by_label(re.compile(rf"^\s*{re.escape(label)}")).and_(fields).first
             if field.evaluate("field => field.tagName") == "SELECT":
                 field.select_option(self.scene.text(text))
             else:
                 field.fill(self.scene.text(text))
 
-    def _field(self, label: str) -> Locator:
-        fields = self.form.locator("input, select, textarea")
-        return self.form.get_by_label(re.compile(rf"^\s*{re.escape(label)}")).and_(fields).first
+    def perform(self) -> None:
+        """Act, and wait for the result."""
+        self.open()
+        self.fill()
+        self.confirmation.click()
+        expect(self.tab.fact("outcome")).not_to_be_empty()
 
     def is_refused(self) -> None:
         """Confirm, and check that the page shows an error and the cluster is unchanged."""
@@ -113,6 +131,15 @@ class Trial:
     def cancel(self) -> None:
         self.form.get_by_role("button", name="Cancel", exact=True).click()
         expect(self.form).to_have_count(0)
+
+
+@contextmanager
+def root_tab(browser: Browser, url: str) -> Iterator[Tab]:
+    with tab_of(browser, url) as tab:
+        tab.page.goto(tab.url)
+        log_in(tab, "root", PASSWORD)
+        tab.is_live()
+        yield tab
 
 
 @contextmanager
@@ -130,10 +157,7 @@ def test_an_action_follows_the_rules(browser: Browser, guarded: ClusterProcess, 
     action = ACTIONS[name]
     frames: list[str] = []
     with tab_of(browser, guarded.urls[0]) as tab:
-        tab.page.on(
-            "websocket",
-            lambda socket: socket.on("framesent", lambda sent: frames.append(str(sent))),
-        )
+        record_frames(tab, frames)
         tab.page.goto(tab.url)
         log_in(tab, "root", PASSWORD)
         tab.is_live()
@@ -165,15 +189,72 @@ def test_an_action_follows_the_rules(browser: Browser, guarded: ClusterProcess, 
                 trial.is_refused()
 
 
+EDITS = [name for name, it in ACTIONS.items() if it.first and it.verb and name not in LOGINS]
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("name", rows(EDITS, "change a retention", "change a consumer group"))
+def test_another_tab_has_acted_first(browser: Browser, shared: ClusterProcess, name: str) -> None:
+    """The later dialog says so, and changes nothing."""
+    action = ACTIONS[name]
+    assert action.first is not None
+    rival = ACTIONS[action.first[0] or name]
+    rival = replace(rival, prepare=lambda scene: None, fields={**rival.fields, **action.first[1]})
+    with (
+        root_tab(browser, shared.urls[0]) as tab,
+        root_tab(browser, shared.urls[1]) as other,
+        trial_of(tab, action, shared) as trial,
+    ):
+        trial.open()
+        trial.fill()
+        Trial(other, rival, trial.scene).perform()
+        trial.is_refused()
+
+
+@pytest.fixture(scope="module")
+def crowded() -> Iterator[ClusterProcess]:
+    with guarded_cluster(1) as cluster:
+        yield cluster
+
+
+CROWDED = [name for name, action in ACTIONS.items() if action.crowd]
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("name", rows(CROWDED, "replay all dead letters"))
+def test_an_action_works_in_a_crowd(browser: Browser, crowded: ClusterProcess, name: str) -> None:
+    """It is still one request, and has its whole effect."""
+    action, frames = ACTIONS[name], list[str]()
+
+    def prepare(scene: Scene) -> None:
+        assert action.crowd is not None
+        action.prepare(scene)
+        crowds.gather(crowded.urls, PASSWORD, action.crowd, scene.name, CROWD)
+
+    filters = "?filter=10.0.0.1" if action.crowd is crowds.INSTANCES else ""
+    with (
+        root_tab(browser, crowded.urls[0]) as tab,
+        scenes.root(crowded) as client,
+        ExitStack() as cleanup,
+    ):
+        record_frames(tab, frames)
+        scene = Scene(crowded, client, cleanup)
+        trial = Trial(tab, replace(action, prepare=prepare), scene, filters)
+        trial.perform()
+        assert trial.state() == (action.after_in_crowd or action.after)
+        assert "".join(frames).count(f'"{action.operation}"') == 1
+
+
 @pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_a_drain_spares_a_replacement(browser: Browser, shared: ClusterProcess) -> None:
     """Another process has taken the instance's ID since the dialog opened."""
-    with tab_of(browser, shared.urls[0]) as tab:
-        tab.page.goto(tab.url)
-        log_in(tab, "root", PASSWORD)
-        tab.is_live()
+    with root_tab(browser, shared.urls[0]) as tab:
         with trial_of(tab, MAIN["drain"], shared) as trial:
             trial.open()
             services = trial.scene.client.services

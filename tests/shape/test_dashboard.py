@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.shape.source import ROOT
 
 HARMLESS = re.compile(
-    r"\w+\.add|api_keys\.create|auth\.init|consumers\.replay|members\.promote|roles\.grant"
+    r"\w+\.add|api_keys\.create|auth\.init|consumers\.replay(_all)?|members\.promote|roles\.grant"
     r"|topics\.publish|users\.grant_role"
 )
 """The changes that destroy nothing, so that a page may make them without a confirmation."""

@@ -10,6 +10,7 @@ type Destructive =
   | "alarms.disarm"
   | "auth.disable"
   | "consumers.drop"
+  | "consumers.drop_all"
   | "consumers.set"
   | "jobs.forget"
   | "kv.compact"

@@ -1,3 +1,5 @@
+import { messageOf } from "../lib/errors";
+
 /** Runs a user's action, and tracks whether it is in progress and its last error. */
 export class Attempt {
   problem = $state("");
@@ -9,8 +11,7 @@ export class Attempt {
     try {
       await act();
     } catch (error) {
-      // The prefix is meant for etcd's clients, which match the whole text.
-      this.problem = (error as Error).message.replace(/^etcdserver: /, "");
+      this.problem = messageOf(error as Error);
     }
     this.isBusy = false;
   }

@@ -13,6 +13,7 @@ import { untrack } from "svelte";
 import { bytesOf, type KeyRange } from "../lib/bytes";
 import { hasParam } from "../lib/connection";
 import type { Harmless } from "../lib/destructive";
+import { messageOf } from "../lib/errors";
 import { records } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
@@ -42,6 +43,8 @@ export interface Options<T> {
   scopes?: () => (KeyRange & { space?: 0 | 1 })[];
   /** Bring a value up to date after these keys have changed; undefined to load it whole. */
   patch?: (value: T, keys: Uint8Array[]) => Promise<T> | undefined;
+  /** Whether the page needs the data now; called inside an effect. */
+  isWanted?: () => boolean;
   /** Reload at this interval even without a change. */
   everyMs?: number;
   /**
@@ -63,8 +66,13 @@ export class Resource<T> {
   /** Reload as soon as the cooldown allows it and the tab is visible. */
   invalidate: () => void = () => undefined;
 
+  get isLoading(): boolean {
+    return this.value === undefined && !this.error;
+  }
+
   /** Record an error. It replaces the value if that is gone, or if the user may no longer see it. */
   fail(error: Error): void {
+    if (error instanceof CoordinatorError) error.message = messageOf(error);
     this.error = error;
     if (hasCode(error, "permission_denied", "not_found")) this.value = undefined;
   }
@@ -77,6 +85,7 @@ type Request<K extends Harmless> = Omit<Params<K>, "namespace" | "revision"> &
  * Load the result of an operation for the selected namespace and revision.
  *
  * Data with a history is reloaded when a record of its domain changes; other data only with `everyMs`.
+ * All pages of a list are joined, unless the request has a `limit`.
  */
 export function read<K extends Harmless>(
   operation: K,
@@ -97,13 +106,33 @@ export function read<K extends Harmless>(
   });
 }
 
+/**
+ * Like `read`, for the list of a `Listing`. Only its first page is loaded, until the URL has a filter or an order,
+ * asks for all rows, or names an item.
+ */
+export function readListing<K extends Harmless>(
+  operation: K,
+  options: Omit<Partial<Options<Result<K>>>, "ask"> = {},
+): Resource<Result<K>> {
+  const needsAll = $derived(
+    place.isPast || Boolean(place.name) || [...place.filters.keys()].some((name) => !name.startsWith("more-")),
+  );
+  return read(operation, () => (needsAll ? {} : { limit: PAGE_ITEMS }) as Request<K>, options);
+}
+
+/** The name up to which a list has been loaded; empty if it is complete. */
+export function loadedUpTo(list: Resource<unknown>): string {
+  return (list.value as Page | undefined)?.next ?? "";
+}
+
 type Page = Record<string, unknown> & { next: string };
 
 /** Call an operation and join all its pages. Past revisions are not paged. */
 async function callAllPages<K extends Harmless>(operation: K, request: Params<K>): Promise<Result<K>> {
   const { client } = cluster;
   const isPast = "revision" in request && Boolean(request.revision);
-  if (isPast || !hasParam(operation, "page")) return client.call(operation, request);
+  const hasLimit = "limit" in request && Boolean(request.limit);
+  if (isPast || hasLimit || !hasParam(operation, "page")) return client.call(operation, request);
   const first = await client.call(operation, { ...request, limit: PAGE_ITEMS });
   const pages = [first as unknown as Page];
   for (let { next } = pages[0]!; next; ({ next } = pages.at(-1)!)) {
@@ -113,7 +142,7 @@ async function callAllPages<K extends Harmless>(operation: K, request: Params<K>
   for (const [name, items] of Object.entries(pages[0]!)) {
     if (Array.isArray(items)) Object.assign(first!, { [name]: pages.flatMap((page) => page[name]) });
   }
-  return first;
+  return Object.assign(first!, { next: "" });
 }
 
 /** Make a resource; to be called while a component is set up. */
@@ -123,7 +152,7 @@ export function resource<T>(options: Options<T>): Resource<T> {
   $effect(() => {
     const rev = options.isLiveOnly ? 0 : place.rev;
     const key = JSON.stringify([options.key?.() ?? null, place.namespace, rev]);
-    const isLive = cluster.connection === "live";
+    const isLive = cluster.connection === "live" && (options.isWanted?.() ?? true);
     void [cluster.epoch, session.rightsChanges];
     return untrack(() => {
       if (key !== seen) {

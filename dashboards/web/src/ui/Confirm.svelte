@@ -18,6 +18,8 @@
     isDanger?: boolean;
     /** What is missing or wrong in the other fields, if anything. */
     invalid?: string | false;
+    /** Whether the action must wait, for a reason that the dialog's content shows. */
+    isBlocked?: boolean;
     /** Gets the only client whose type allows destructive operations, and returns what has happened. */
     act: (client: Confirmed) => Promise<string>;
     /** Called as the dialog closes after a success, for example to go to another page. */
@@ -27,12 +29,12 @@
     children?: Snippet;
   }
 
-  let { title, verb, name = "", isDanger = true, invalid = "", act, after, close, text, children }: Props = $props();
+  let { title, verb, name = "", isDanger = true, invalid = "", isBlocked = false, act, after, close, text, children }: Props = $props();
   const uid = $props.id();
 
   let typed = $state("");
   const change = new Change();
-  const isAllowed = $derived(!invalid && !change.isBusy && (!name || typed === name));
+  const isAllowed = $derived(!invalid && !isBlocked && !change.isBusy && (!name || typed === name));
   let isOpen = true;
 
   onDestroy(rememberFocus());

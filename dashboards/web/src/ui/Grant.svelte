@@ -10,22 +10,24 @@
   import { session } from "../state/session.svelte";
   import Card from "./Card.svelte";
   import HandOver from "./HandOver.svelte";
+  import Lasting from "./Lasting.svelte";
   import Queue from "./Queue.svelte";
   import Revoke from "./Revoke.svelte";
   import SessionLink from "./SessionLink.svelte";
-  import Since from "./Since.svelte";
   import TtlRing from "./TtlRing.svelte";
 
   interface Props {
     kind: Kind<Info, H>;
     grant: Grant<H>;
+    /** When a holder's grant ended, if that is known. */
+    endOf: (holder: H) => number | undefined;
     /** Further details of the holder. */
     details: Snippet<[H]>;
     /** Explains the effect of revoking the grant, given the next waiter and the number of other holders. */
     loss: Snippet<[H, Waiter | undefined, number]>;
   }
 
-  let { kind, grant, details, loss }: Props = $props();
+  let { kind, grant, endOf, details, loss }: Props = $props();
 
   const HOLDERS_SHOWN = 20;
   const holders = $derived(holdersOf(grant));
@@ -47,8 +49,7 @@
             <strong class="name">{holderName(holder)}</strong>
             {#if ownerNote(holder)}<span class="small">Owner: <span class="name">{ownerNote(holder)}</span></span>{/if}
             <span class="small dim">
-              {kind.held ?? "Held for"}
-              <Since ms={holder.since_ms} />
+              <Lasting label={kind.held ?? "Held for"} ms={holder.since_ms} untilMs={endOf(holder)} />
             </span>
             {@render details(holder)}
             {#if holder.waits_for}

@@ -24,6 +24,11 @@
   let limit = $state(STEP);
   const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000, follows: () => holders });
 
+  /** When the grant with a token ended; undefined unless it is listed. */
+  export function endOf(token: number): number | undefined {
+    return history.value?.grants.find((grant) => grant.token === token)?.until_ms;
+  }
+
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {
     if (ending === "forced" || ending === "expired" || ending === "failed") return "bad";

@@ -20,10 +20,11 @@
   import Loaded from "./Loaded.svelte";
   import Loss from "./Loss.svelte";
 
-  type Props = Omit<ComponentProps<typeof Grant<Info, H>>, "grant"> & { name: string };
+  type Props = Omit<ComponentProps<typeof Grant<Info, H>>, "grant" | "endOf"> & { name: string };
 
   let { kind, name, details, loss }: Props = $props();
 
+  let history = $state<ReturnType<typeof GrantHistory>>();
   const answer = resource({
     ask: async (revision) => {
       try {
@@ -52,7 +53,7 @@
   <Loaded of={answer}>
     {#snippet children(grant)}
       {#if grant && (grant.holder || grant.waiting || grant.shared?.taken)}
-        <Grant {kind} {grant} {details} {loss} />
+        <Grant {kind} {grant} endOf={({ token }) => history?.endOf(token)} {details} {loss} />
       {:else if vanished}
         <Card>
           <Loss loss={vanished} />
@@ -64,6 +65,6 @@
     {/snippet}
   </Loaded>
   <Card title={kind.changes ?? "Holder history"}>
-    <GrantHistory domain={kind.domain as GrantDomain} {name} {holders} />
+    <GrantHistory bind:this={history} domain={kind.domain as GrantDomain} {name} {holders} />
   </Card>
 </Detail>

@@ -2,9 +2,10 @@
 <script lang="ts" generics="A, T extends { name: string }">
   import type { Snippet } from "svelte";
 
+  import { count } from "../lib/format";
   import { panelOf } from "../state/panels";
   import { href, place } from "../state/place.svelte";
-  import type { Resource } from "../state/resource.svelte";
+  import { loadedUpTo, type Resource } from "../state/resource.svelte";
   import { markUsedWhen } from "../state/usage.svelte";
   import Card from "./Card.svelte";
   import Detail from "./Detail.svelte";
@@ -75,7 +76,12 @@
   </Detail>
 {:else}
   <Head {title}>
-    {#snippet summary()}{#if of.value}{about}{/if}{/snippet}
+    {#snippet summary()}
+      {#if loadedUpTo(of)}
+        <span data-fact="first-page">Only the first {count(items.length)} by name are loaded. Filtering and sorting cover all.</span>
+        <button type="button" class="small" onclick={() => place.filter("rows", "all")}>Load all</button>
+      {:else if of.value}{about}{/if}
+    {/snippet}
     {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{@render buttons?.()}{/snippet}
   </Head>
   <Card>

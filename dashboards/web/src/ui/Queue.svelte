@@ -6,7 +6,7 @@
   import { count } from "../lib/format";
   import { holderName, ownerNote } from "../lib/holders";
   import { problemsOf } from "./problems";
-  import Since from "./Since.svelte";
+  import Lasting from "./Lasting.svelte";
 
   interface Props {
     kind: Kind<Info, H>;
@@ -33,7 +33,7 @@
           <strong class="name">{holderName(waiter)}</strong>
           {#if ownerNote(waiter)}<span class="small dim">Owner: <span class="name">{ownerNote(waiter)}</span></span>{/if}
           <span class="small dim">
-            {kind.waiting ?? "Waiting for"} <Since ms={waiter.since_ms} />
+            <Lasting label={kind.waiting ?? "Waiting for"} ms={waiter.since_ms} />
             {#if waiter.reason}· {waiter.reason}{/if}
           </span>
         </span>

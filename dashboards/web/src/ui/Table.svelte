@@ -7,6 +7,7 @@
   import { keepFocus } from "../state/focus.svelte";
   import { place } from "../state/place.svelte";
   import Badges from "./Badges.svelte";
+  import Lasting from "./Lasting.svelte";
   import { severityOf } from "./problems";
   import Since from "./Since.svelte";
   import { fitted, nextOrder, parseOrder, sorted, textOf, valueOf, widthOf, type Column } from "./table";
@@ -80,9 +81,10 @@
   {@const value = valueOf(column, item)}
   {#if column.cell}{@render column.cell(item)}
   {:else if value === undefined && !column.text}<span class="dim">–</span>
+  {:else if column.isLasting}<Lasting ms={Number(value)} />
   {:else if column.kind === "age"}<Since ms={Number(value)} />
   {:else}
-    <span class:name={column.kind === "name"} class:clamped={href}>
+    <span class:name={column.kind === "name"} class:clamped={href || column.isClamped}>
       {textOf(column, item)}
     </span>
   {/if}

@@ -4,7 +4,7 @@
   import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
-  import { ACCESS, rangeOf, RIGHTS } from "./rights";
+  import { ACCESS, fieldsOf, rangeOf, RIGHTS } from "./rights";
 
   let { role, done, close }: { role: string; done: () => void; close: () => void } = $props();
   const uid = $props.id();
@@ -19,8 +19,11 @@
   let name = $state("");
   /** The list of permissions writes a prefix with a `*`, so the form accepts that too. */
   const prefix = $derived(key.replace(/\*$/, ""));
+  const { hasNamespace, hasName } = $derived(fieldsOf(action));
+  const domain = $derived({ action, namespace: hasNamespace ? namespace.trim() : "*", name: hasName ? name : "*" });
   const invalid = $derived.by(() => {
-    if (action !== KEYS) return !(namespace && name) && "Enter a namespace and a name, or * for all.";
+    if (action !== KEYS && !domain.namespace) return "Enter a namespace, or * for all.";
+    if (action !== KEYS) return !domain.name && "Enter a name, or * for all.";
     if (isAll) return "";
     if (!prefix) return "A key is required, unless you select “All keys”.";
     return !isPrefix && prefix !== key && "To grant a prefix, select “Include all keys with this prefix”.";
@@ -37,9 +40,9 @@
       await client.call("roles.grant", { role, key: right });
       granted = `${ACCESS[access]} access to ${rangeOf(right)}`;
     } else {
-      const has = domains.some((each) => each.action === action && each.namespace === namespace && each.name === name);
+      const has = domains.some((each) => each.action === action && each.namespace === domain.namespace && each.name === domain.name);
       requireEffect(!has, `${role} already has this permission`);
-      await client.call("roles.grant", { role, domain: { action, namespace, name } });
+      await client.call("roles.grant", { role, domain });
     }
     done();
     return `The role ${role} was granted ${granted}.`;
@@ -61,10 +64,14 @@
     <label><input type="checkbox" disabled={isAll} bind:checked={isPrefix} /> Include all keys with this prefix</label>
     <label><input type="checkbox" bind:checked={isAll} /> All keys</label>
   {:else}
-    <Field class="mono" bind:value={namespace}>
-      Namespace (end with <code>*</code> to match a prefix)
-    </Field>
-    <Field class="mono" bind:value={name}>Name (end with <code>*</code> to match a prefix)</Field>
+    {#if hasNamespace}
+      <Field class="mono" bind:value={namespace}>Namespace (end with <code>*</code> to match a prefix)</Field>
+    {/if}
+    {#if hasName}
+      <Field class="mono" bind:value={name}>
+        {action.startsWith("session:") ? "Application name" : "Name"} (end with <code>*</code> to match a prefix)
+      </Field>
+    {/if}
     {#if action === "topic:read"}
       <p>To give each user a topic, use a name such as <code>users.&lbrace;user&rbrace;</code>.</p>
     {/if}

@@ -30,7 +30,7 @@
     const answer = await client.call("api_keys.create", {
       ...{ user, label: label.trim() },
       ...(role && { role }),
-      expires_ms: days > 0 ? Date.now() + days * DAY_MS : 0,
+      expires_ms: days > 0 ? Date.now() + Math.ceil(days * DAY_MS) : 0,
     });
     secret = answer.secret.startsWith("ck_") ? answer.secret : `ck_${answer.key}_${answer.secret}`;
     done();

@@ -26,8 +26,19 @@
     (roles.value?.roles ?? []).filter((role) => !user.value?.roles.includes(role)),
   );
 
-  async function grant(): Promise<string> {
-    const request = { user: name, role: granted };
+  function offer(role: string): void {
+    if (role !== "root") return void change.make(() => grant(role));
+    ask({
+      title: `Grant the role root to ${name}?`,
+      verb: "Grant root",
+      name,
+      text: "The user will have full access to all data, and will be able to change every user and role.",
+      act: () => grant(role),
+    });
+  }
+
+  async function grant(role: string): Promise<string> {
+    const request = { user: name, role };
     const { roles } = await cluster.client.call("users.get", { user: name });
     requireEffect(!roles.includes(request.role), `${name} already has the role ${request.role}`);
     await cluster.client.call("users.grant_role", request);
@@ -110,7 +121,7 @@
             <option value="">Select a role</option>
             {#each others as role (role)}<option value={role}>{role}</option>{/each}
           </select>
-          <button type="button" disabled={!granted || change.isBusy} onclick={() => change.make(grant)}>Grant</button>
+          <button type="button" disabled={!granted || change.isBusy} onclick={() => offer(granted)}>Grant</button>
         </div>
       {/if}
       {#if info.certificate_names.length}

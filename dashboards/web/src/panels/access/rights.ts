@@ -1,6 +1,6 @@
 /** Formatting of permissions. */
 
-import { ACTIONS, type KeyPermissionParams } from "coordinator-sdk/protocol";
+import { ACTIONS, WITHOUT_NAME, WITHOUT_NAMESPACE, type KeyPermissionParams } from "coordinator-sdk/protocol";
 
 import { base64Of, bytesOf, fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "../../lib/bytes";
 
@@ -12,6 +12,15 @@ export const RIGHTS = ACTIONS.flatMap((action, at) => {
   const isFirst = !ACTIONS[at - 1]?.startsWith(domain) && ACTIONS[at + 1]?.startsWith(domain);
   return isFirst ? [`${domain}*`, action] : [action];
 });
+
+/** The fields of a permission that apply to an action, or to some action of a wildcard. */
+export function fieldsOf(right: string): { hasNamespace: boolean; hasName: boolean } {
+  const actions = right.endsWith("*") ? ACTIONS.filter((action) => action.startsWith(right.slice(0, -1))) : [right];
+  return {
+    hasNamespace: actions.some((action) => !WITHOUT_NAMESPACE.includes(action)),
+    hasName: actions.some((action) => !WITHOUT_NAME.includes(action)),
+  };
+}
 
 /** Describe the range of a key permission. */
 export function rangeOf(right: KeyPermissionParams): string {

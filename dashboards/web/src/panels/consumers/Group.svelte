@@ -3,13 +3,11 @@
   import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
 
   import { count, plural, span } from "../../lib/format";
-  import { requireEffect } from "../../state/change.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { dialog } from "../../state/dialog.svelte";
   import { place } from "../../state/place.svelte";
   import { read, resource } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
-  import { ask } from "../../ui/ask";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Chart from "../../ui/Chart.svelte";
@@ -18,10 +16,10 @@
   import Since from "../../ui/Since.svelte";
   import { backlogOf, describeBacklog, POLL_MS, trendOf, type Sample } from "./backlog";
   import Connected from "./Connected.svelte";
-  import { requireSame } from "./identity";
   import InFlight from "./InFlight.svelte";
   import Letters from "./Letters.svelte";
   import Positions from "./Positions.svelte";
+  import Remove from "./Remove.svelte";
   import Settings from "./Settings.svelte";
 
   let { group }: { group: ConsumerGroupInfo } = $props();
@@ -57,22 +55,6 @@
       .map(([name, value]) => `${name}=${value}`)
       .join(", "),
   );
-
-  function remove(shown: ConsumerGroupInfo): void {
-    const { namespace, name, dead } = shown;
-    ask({
-      title: `Delete ${name}?`,
-      verb: "Delete consumer group",
-      name,
-      text: `This deletes the group, its positions and ${plural(dead, "dead letter")}. Its consumers will receive an error. The messages will remain in their topics.`,
-      act: async (client) => {
-        await requireSame(shown);
-        const { changed } = await client.call("consumers.remove", { namespace, name });
-        requireEffect(changed, `${name} had already been deleted`);
-        return `The consumer group ${name} was deleted.`;
-      },
-    });
-  }
 </script>
 
 <Detail domain="consumers" {name}>
@@ -84,7 +66,7 @@
   {#snippet actions()}
     {#if session.mayChange("topic:operate", group.pattern)}
       <button type="button" onclick={() => dialog.open(Settings, { group })}>Settings…</button>
-      <button type="button" class="danger" onclick={() => remove(group)}>Delete…</button>
+      <button type="button" class="danger" onclick={() => dialog.open(Remove, { group })}>Delete…</button>
     {/if}
   {/snippet}
   <Card>
@@ -127,7 +109,15 @@
       <div>
         <dt>Dead letters</dt>
         <dd class:bad={group.dead > 0} data-fact="dead">{count(group.dead)}</dd>
+        {#if group.dropped}<dd class="note" data-fact="dropped">{count(group.dropped)} dropped for lack of room</dd>{/if}
       </div>
+      {#if group.missed || !group.hold}
+        <div>
+          <dt>Missed messages</dt>
+          <dd class:bad={group.missed > 0} data-fact="missed">{headers && group.missed ? "Up to " : ""}{count(group.missed)}</dd>
+          <dd class="note">Deleted before they were processed</dd>
+        </div>
+      {/if}
     </dl>
     <p class="small dim">
       A message is redelivered if its consumer neither acknowledges nor extends it for {span(group.ack_within_ms)}. It

@@ -1,6 +1,5 @@
 <!-- The oldest dead letters of a group, which can be replayed or deleted. -->
 <script lang="ts">
-  import type { Params } from "coordinator-sdk/connection";
   import type { ConsumerGroupInfo, DeadLetter } from "coordinator-sdk/protocol";
 
   import { abridged, bytesOf } from "../../lib/bytes";
@@ -19,6 +18,9 @@
   let { group }: { group: ConsumerGroupInfo } = $props();
 
   const SHOWN = 50;
+  const LOSS = "A message that its topic no longer retains will be lost permanently.";
+  /** Thousands of large letters take longer than an ordinary request. */
+  const UNTIL_DONE = { timeoutMs: 120_000 };
   const answer = read("consumers.dead", () => ({ name: group.name, limit: SHOWN }), {
     everyMs: 5_000,
     follows: () => group.dead,
@@ -26,42 +28,49 @@
   const change = new Change();
   const letters = $derived(answer.value?.letters ?? []);
 
-  type Send = (request: Params<"consumers.drop">) => Promise<{ count: number }>;
+  const target = $derived({ namespace: group.namespace, name: group.name });
 
-  /** Return an action on one dead letter, or on all that exist now. It leaves alone those that arrive later. */
-  function prepare(verb: string, only?: DeadLetter): (send: Send) => Promise<string> {
-    const target = { namespace: group.namespace, name: group.name };
-    const shown = only ? [only] : letters;
-    const isPartial = !only && Boolean(answer.value?.next);
-    const untilMs = cluster.client.header?.clock_ms ?? 0;
-    return async (send) => {
-      let changed = 0;
-      let page = "";
-      do {
-        const listed = isPartial ? await cluster.client.call("consumers.dead", { ...target, limit: SHOWN, page }) : undefined;
-        const ids = (listed?.letters.filter(({ died_ms }) => died_ms <= untilMs) ?? shown).map(({ id }) => id);
-        // A request without IDs would apply to the oldest dead letters.
-        if (ids.length) changed += (await send({ ...target, ids })).count;
-        page = listed?.next ?? "";
-      } while (page);
-      answer.reload();
-      requireEffect(changed, `${only ? "this dead letter has" : "these dead letters have"} already been replayed or deleted`);
-      return only ? `The dead letter ${titleOf(only)} was ${verb}.` : `${plural(changed, "dead letter was", "dead letters were")} ${verb}.`;
-    };
+  function reportOne(letter: DeadLetter, verb: string, changed: number): string {
+    answer.reload();
+    requireEffect(changed, "this dead letter has already been replayed or deleted");
+    return `The dead letter ${titleOf(letter)} was ${verb}.`;
   }
 
-  function replay(only?: DeadLetter): void {
-    void change.make(() => prepare("replayed", only)((request) => cluster.client.call("consumers.replay", request)));
+  function reportAll(verb: string, changed: number): string {
+    answer.reload();
+    requireEffect(changed, "these dead letters have already been replayed or deleted");
+    return `${plural(changed, "dead letter was", "dead letters were")} ${verb}.`;
   }
 
-  function remove(only?: DeadLetter): void {
-    const act = prepare("deleted", only);
+  function replay(letter: DeadLetter): void {
+    const request = { ...target, ids: [letter.id] };
+    void change.make(async () => reportOne(letter, "replayed", (await cluster.client.call("consumers.replay", request)).count));
+  }
+
+  function replayAll(): void {
+    void change.make(async () => reportAll("replayed", (await cluster.client.call("consumers.replay_all", target, UNTIL_DONE)).count));
+  }
+
+  function remove(letter: DeadLetter): void {
+    const request = { ...target, ids: [letter.id] };
     ask({
-      title: only ? `Delete the dead letter ${titleOf(only)}?` : `Delete all dead letters in ${group.name}?`,
-      verb: only ? "Delete dead letter" : "Delete all",
-      name: only ? "" : group.name,
-      text: `This deletes ${plural(only ? 1 : group.dead, "dead letter")}. A message that its topic no longer retains will be lost permanently.`,
-      act: (client) => act((request) => client.call("consumers.drop", request)),
+      title: `Delete the dead letter ${titleOf(letter)}?`,
+      verb: "Delete dead letter",
+      text: `This deletes 1 dead letter. ${LOSS}`,
+      act: async (client) => reportOne(letter, "deleted", (await client.call("consumers.drop", request)).count),
+    });
+  }
+
+  /** The dialog deletes the letters that it has counted, and none that arrive while it is open. */
+  async function removeAll(): Promise<void> {
+    const { name, dead } = await cluster.client.call("consumers.get", target);
+    const request = { ...target, up_to_revision: cluster.client.header!.revision };
+    ask({
+      title: `Delete all dead letters in ${name}?`,
+      verb: "Delete all",
+      name,
+      text: `This deletes ${plural(dead, "dead letter")}, and none that arrive from now on. ${LOSS}`,
+      act: async (client) => reportAll("deleted", (await client.call("consumers.drop_all", request, UNTIL_DONE)).count),
     });
   }
 
@@ -72,7 +81,7 @@
   const COLUMNS: Column<DeadLetter>[] = [
     { title: "Message", kind: "name", value: ({ topic, sequence }) => `${topic} #${sequence}` },
     { title: "Payload", cell: payload },
-    { title: "Last error", value: ({ reason }) => reason, tone: () => "bad" },
+    { title: "Last error", value: ({ reason }) => reason, isClamped: true, tone: () => "bad" },
     { title: "Attempts", kind: "number", width: 90, value: ({ tries }) => tries },
     { title: "Since failure", kind: "age", width: 115, value: ({ died_ms }) => died_ms },
     { title: "Actions", width: 220, cell: actions, isTitleHidden: true },
@@ -103,8 +112,8 @@
 <Card title="Dead letters">
   {#snippet aside()}
     {#if letters.length > 1 && session.mayChange("topic:operate", group.pattern)}
-      <button type="button" class="small" disabled={change.isBusy} onclick={() => replay()}>Replay all</button>
-      <button type="button" class="small danger" onclick={() => remove()}>Delete all…</button>
+      <button type="button" class="small" disabled={change.isBusy} onclick={replayAll}>Replay all</button>
+      <button type="button" class="small danger" onclick={() => change.run(removeAll)}>Delete all…</button>
     {/if}
   {/snippet}
   {#if change.problem}<p class="bad small" role="alert">{change.problem}</p>{/if}

@@ -7,12 +7,12 @@
   import { cluster } from "../../state/cluster.svelte";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
-  import { read, resource } from "../../state/resource.svelte";
+  import { read, readListing, resource } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
   import { matching } from "../../ui/matching";
   import { badgesOf } from "../../ui/problems";
   import type { Column } from "../../ui/table";
-  import { backlogOf, describeBacklog } from "./backlog";
+  import { backlogOf, describeBacklog, POLL_MS } from "./backlog";
   import Group from "./Group.svelte";
 
   /** Each group's backlog costs a request, so only this many are loaded. */
@@ -20,9 +20,11 @@
   const TOPICS_COUNTED = 50;
 
   // Consumer groups are stored in the topics domain.
-  const answer = read("consumers.list", undefined, {
-    scopes: () => ["group", "batch"].map((kind) => records(place.namespace, "topics", kind)),
-  });
+  const scopes = () => ["group", "batch"].map((kind) => records(place.namespace, "topics", kind));
+  // A group's own page loads only that group. It polls, because retention makes a group miss messages without changing it.
+  const one = read("consumers.list", () => ({ prefix: place.name, limit: 1 }), { scopes, everyMs: POLL_MS, isWanted: () => Boolean(place.name) });
+  const all = readListing("consumers.list", { scopes, isWanted: () => !place.name });
+  const answer = $derived(place.name ? one : all);
   const groups = $derived(answer.value?.groups ?? []);
   const dead = $derived(groups.reduce((sum, group) => sum + group.dead, 0));
   health.hideResolved(["dead_letters"], ({ name }) => groups.some((group) => group.name === name && !group.dead));

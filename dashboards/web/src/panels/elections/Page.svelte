@@ -47,7 +47,7 @@
       cell: leadership,
       note: ({ leader, loss }) => (leader ? ownerNote(leader) : loss ? `Last leader: ${loss.last}` : ""),
     },
-    { title: "Leading for", kind: "age", width: 110, value: ({ leader }) => leader?.since_ms, isOptional: true },
+    { title: "Leading for", kind: "age", width: 110, value: ({ leader }) => leader?.since_ms, isLasting: true, isOptional: true },
     { title: "Candidates", kind: "number", width: 110, value: ({ waiting }) => waiting, isOptional: true },
     { title: "Fencing token", kind: "number", width: 170, value: ({ leader }) => leader?.token, text: ({ leader }) => String(leader?.token ?? "–"), isOptional: true },
     { title: "Value", kind: "name", value: ({ leader }) => (leader ? valueOf(leader) : ""), isOptional: true },

@@ -11,6 +11,7 @@
   import Detail from "../../ui/Detail.svelte";
   import GrantHistory from "../../ui/GrantHistory.svelte";
   import SessionLink from "../../ui/SessionLink.svelte";
+  import Lasting from "../../ui/Lasting.svelte";
   import Since from "../../ui/Since.svelte";
   import TtlRing from "../../ui/TtlRing.svelte";
   import { duration, toneOf } from "./jobs";
@@ -54,7 +55,7 @@
         <div>
           <p class="name">{process(runner)}</p>
           <p class="small dim">
-            Running for <Since ms={runner.since_ms} /> · Fencing token
+            <Lasting label="Running for" ms={runner.since_ms} /> · Fencing token
             <span class="mono" data-fact="token">{runner.token}</span>
           </p>
           <p class="small"><SessionLink id={runner.session} text="Session" otherwise="" /></p>

@@ -3,13 +3,13 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural, process } from "../../lib/format";
-  import { read } from "../../state/resource.svelte";
+  import { readListing } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";
   import Job from "./Job.svelte";
   import { duration, toneOf } from "./jobs";
 
-  const answer = read("jobs.list");
+  const answer = readListing("jobs.list");
   const jobs = $derived((answer.value?.jobs ?? []).toSorted((a, b) => activeAt(b) - activeAt(a)));
   const running = $derived(jobs.filter((job) => job.runner).length);
 

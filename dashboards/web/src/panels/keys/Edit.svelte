@@ -2,10 +2,11 @@
 <script lang="ts">
   import type { KeyValue } from "coordinator-sdk/protocol";
 
-  import { base64Of, bytesOf, fromBase64, hex, textOf, toBase64, utf8, type Bytes } from "../../lib/bytes";
+  import { base64Of, bytesOf, encoded, fromBase64, hex, shown, textOf, toBase64, utf8, type Bytes } from "../../lib/bytes";
   import type { Confirmed } from "../../lib/destructive";
   import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
+  import Conflict from "../../ui/Conflict.svelte";
   import Field from "../../ui/Field.svelte";
   import { write } from "./write";
 
@@ -19,7 +20,12 @@
     close: () => void;
   }
 
-  let { key, name, base, restored, close }: Props = $props();
+  let { key, name, base: opened, restored, close }: Props = $props();
+
+  /** The value that saving replaces; after a conflict, it is the other client's. */
+  // svelte-ignore state_referenced_locally
+  let base = $state.raw(opened);
+  let isAccepted = $state(true);
 
   // svelte-ignore state_referenced_locally
   const begin = restored === null ? bytesOf(base, "value") : fromBase64(restored);
@@ -35,10 +41,16 @@
     return Uint8Array.from(typed.match(/../g) ?? [], (digits) => Number.parseInt(digits, 16));
   }
 
-  function act(client: Confirmed): Promise<string> {
+  async function act(client: Confirmed): Promise<string> {
     const value = toBase64(bytes());
     requireEffect(!base || value !== base64Of(base, "value"), "the value was not edited");
-    return write(client, key, value, base);
+    try {
+      return await write(client, key, value, base);
+    } catch (error) {
+      const current = await client.call("kv.range", encoded({ key })).then(({ kvs }) => kvs[0] ?? null, () => base);
+      if (current?.mod_revision !== base?.mod_revision) [base, isAccepted] = [current, false];
+      throw error;
+    }
   }
 </script>
 
@@ -47,6 +59,7 @@
   verb="Save"
   isDanger={false}
   invalid={!isWell && "Enter pairs of hexadecimal digits."}
+  isBlocked={!isAccepted}
   {act}
   {close}
 >
@@ -61,4 +74,5 @@
     <p class="small warn" data-fact="line-endings">This value has mixed line endings. Editing it converts all of them to LF.</p>
   {/if}
   <Field rows={10} bind:value={typed}>{isText ? "Value" : "Value (hexadecimal)"}</Field>
+  {#if base !== opened || !isAccepted}<Conflict theirs={base ? shown(bytesOf(base, "value")) : undefined} bind:isAccepted />{/if}
 </Confirm>

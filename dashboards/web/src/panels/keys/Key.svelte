@@ -31,6 +31,11 @@
   let compared = $state(0);
   const mayWrite = $derived(session.mayWrite(key));
 
+  /** The tree can be much longer than the screen, and on a phone it is above the value. */
+  function reveal(element: HTMLElement): void {
+    element.closest("section")!.scrollIntoView({ block: "nearest" });
+  }
+
   function edit(restored: Bytes | null): void {
     dialog.open(Edit, { key, name, base: kv ?? null, restored });
   }
@@ -63,7 +68,7 @@
           <Diff {key} from={compared} to={kv} {view} close={() => (compared = 0)} />
         {:else}
           <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-          <pre class="pre" data-fact="value" tabindex="0" aria-label="Value">{render(bytes, view)}</pre>
+          <pre class="pre" data-fact="value" tabindex="0" aria-label="Value" {@attach reveal}>{render(bytes, view)}</pre>
         {/if}
         <p class="facts small dim">
           {plural(bytes.length, "byte")} · version {count(kv.version)} · created at revision
@@ -80,7 +85,7 @@
           </div>
         {/if}
       {:else}
-        <p data-fact="missing">
+        <p data-fact="missing" {@attach reveal}>
           <span class="warn" aria-hidden="true">✕</span>
           This key {place.isPast ? `did not exist at revision ${place.rev}` : "does not exist"}. Any earlier
           values are listed in its history.
@@ -108,6 +113,10 @@
     gap: 16px;
     align-items: start;
     min-width: 0;
+  }
+
+  .parts > :global(section) {
+    scroll-margin-top: 72px;
   }
 
   .facts {

@@ -60,6 +60,12 @@
     align-items: start;
   }
 
+  /* The tree scrolls by itself, so that the selected key's value stays beside it. */
+  .keys > :global(:first-child) {
+    max-height: max(320px, 100vh - 170px);
+    overflow-y: auto;
+  }
+
   @media (max-width: 900px) {
     .keys {
       grid-template-columns: minmax(0, 1fr);

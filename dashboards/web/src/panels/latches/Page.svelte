@@ -3,12 +3,12 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural } from "../../lib/format";
-  import { read } from "../../state/resource.svelte";
+  import { readListing } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";
   import Latch from "./Latch.svelte";
 
-  const answer = read("latches.list");
+  const answer = readListing("latches.list");
   const latches = $derived(answer.value?.latches ?? []);
 
   const COLUMNS: Column<LatchInfo>[] = [

@@ -3,7 +3,7 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural, span } from "../../lib/format";
-  import { read } from "../../state/resource.svelte";
+  import { readListing } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Detail from "../../ui/Detail.svelte";
@@ -11,7 +11,7 @@
   import type { Column } from "../../ui/table";
   import Clients from "./Clients.svelte";
 
-  const answer = read("limits.list");
+  const answer = readListing("limits.list");
   const limits = $derived(answer.value?.limits ?? []);
 
   const COLUMNS: Column<LimitInfo>[] = [

@@ -9,6 +9,7 @@
   import { recentLocks, type ListedLock } from "../../state/recent-locks.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import Lasting from "../../ui/Lasting.svelte";
   import LockState, { stateText } from "../../ui/LockState.svelte";
   import Since from "../../ui/Since.svelte";
   import type { Column } from "../../ui/table";
@@ -105,7 +106,7 @@
   <span class="held">
     {#if last}
       <span>Last used</span> <span class="small"><Since ms={last.time_ms} /> ago</span>
-    {:else if holder}<Since ms={holder.since_ms} />{/if}
+    {:else if holder}<Lasting ms={holder.since_ms} />{/if}
   </span>
 {/snippet}
 

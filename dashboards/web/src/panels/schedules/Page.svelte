@@ -4,13 +4,13 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural } from "../../lib/format";
-  import { read } from "../../state/resource.svelte";
+  import { readListing } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";
   import { next, tone } from "./schedules";
 
-  const answer = read("schedules.list");
+  const answer = readListing("schedules.list");
   const schedules = $derived(answer.value?.schedules ?? []);
   const idle = $derived(
     schedules.filter(({ ready, runs }) => !ready && runs.at(-1)?.state !== "running").length,

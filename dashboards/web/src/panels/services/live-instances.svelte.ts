@@ -25,6 +25,23 @@ export function instancesOf(service: string): Resource<Listed> {
   return instances;
 }
 
+/** Read one instance without the others of its service; undefined if it is not registered. */
+export function readInstance({ namespace, service, instance }: Instance): Promise<Instance | undefined> {
+  return new Promise((resolve, reject) => {
+    const stream = cluster.client.stream(
+      "services.watch",
+      { namespace, service, instance },
+      {
+        item: (item) => {
+          if (item.type === "snapshot") resolve(item.instances[0]);
+          stream.cancel();
+        },
+        ended: reject,
+      },
+    );
+  });
+}
+
 function read(
   instances: Resource<Listed>,
   namespace: string,

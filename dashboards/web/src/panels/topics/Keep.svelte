@@ -5,7 +5,9 @@
   import type { Confirmed } from "../../lib/destructive";
   import { requireEffect } from "../../state/change.svelte";
   import { place } from "../../state/place.svelte";
+  import { read } from "../../state/resource.svelte";
   import Confirm from "../../ui/Confirm.svelte";
+  import Excess from "../../ui/Excess.svelte";
   import Field from "../../ui/Field.svelte";
 
   let { topic, close }: { topic?: TopicInfo; close: () => void } = $props();
@@ -18,22 +20,32 @@
   let hours = $state(now.max_age_ms / HOUR_MS);
   let messages = $state(now.max_messages);
   let mebibytes = $state(now.max_bytes / MIB);
+  const retention = $derived({
+    max_age_ms: Math.round(hours * HOUR_MS),
+    max_messages: Math.round(messages),
+    max_bytes: Math.round(mebibytes * MIB),
+  });
   const invalid = $derived.by(() => {
     if (!topic && !name) return "Enter a name.";
-    const isWell = [hours, messages, mebibytes].every((limit) => Number.isFinite(limit) && limit >= 0);
-    return !isWell && "Enter a number for each limit.";
+    if (![hours, messages, mebibytes].every(Number.isFinite)) return "Enter a number for each limit.";
+    if (Math.min(hours, messages, mebibytes) < 0) return "A limit cannot be negative.";
+    if (!Object.values(retention).every(Number.isSafeInteger)) return "A limit is too large. For no limit, enter 0.";
+    // A limit that rounds to 0 would mean none.
+    if (hours && retention.max_age_ms < 1_000) return "The maximum age must be at least 1 second (0.0003 hours).";
+    if (!Number.isInteger(messages)) return "The maximum number of messages must be a whole number.";
+    return mebibytes > 0 && !retention.max_bytes && "The maximum size must be at least 1 byte.";
+  });
+  const excess = read("topics.excess", () => ({ topic: topic?.topic ?? "", ...retention }), {
+    everyMs: 1_000,
+    isWanted: () => Boolean(topic) && !invalid,
   });
 
   async function act(client: Confirmed): Promise<string> {
-    const retention = {
-      max_age_ms: Math.round(hours * HOUR_MS),
-      max_messages: Math.round(messages),
-      max_bytes: Math.round(mebibytes * MIB),
-    };
     // A limit that was not edited must not override the topic's retention rule.
     const keep = (["max_age_ms", "max_messages", "max_bytes"] as const).filter((key) => retention[key] === now[key]);
     const request = { namespace: place.namespace, topic: topic?.topic ?? name, retention, keep };
-    const { changed } = await client.call("topics.create", { ...request, if_created_ms: topic?.created_ms ?? 0 });
+    const condition = topic ? { if_created_ms: topic.created_ms, if_retention: now } : { if_created_ms: 0 };
+    const { changed } = await client.call("topics.create", { ...request, ...condition });
     requireEffect(changed, `${request.topic} already has this retention`);
     return topic ? `The retention of ${topic.topic} was changed.` : `The topic ${name} was created.`;
   }
@@ -44,11 +56,12 @@
   verb={topic ? "Change retention" : "Create topic"}
   isDanger={Boolean(topic)}
   {invalid}
+  isBlocked={Boolean(topic) && excess.isLoading}
   {act}
   {close}
 >
   {#if topic}
-    <p>If you lower a limit, the oldest messages will be deleted immediately, unless a consumer group still holds them.</p>
+    <p>If you lower a limit, the oldest messages will be deleted, unless a consumer group still holds them.</p>
     <p>While held messages fill the topic, publishing fails. Enter 0 for no limit.</p>
     {#if topic.max_idle_ms}<p>If you change the maximum age, the topic is no longer deleted when idle.</p>{/if}
   {:else}
@@ -61,4 +74,5 @@
   <Field type="number" min="0" step="any" bind:value={hours}>Maximum age (hours)</Field>
   <Field type="number" min="0" bind:value={messages}>Maximum number of messages</Field>
   <Field type="number" min="0" step="any" bind:value={mebibytes}>Maximum size (MiB)</Field>
+  {#if topic && !invalid}<Excess of={excess} />{/if}
 </Confirm>

@@ -6,7 +6,7 @@
   import { records } from "../../lib/systemkey";
   import { dialog } from "../../state/dialog.svelte";
   import { place } from "../../state/place.svelte";
-  import { read } from "../../state/resource.svelte";
+  import { readListing } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
@@ -18,7 +18,7 @@
   import { keeps, perSecond, Rates } from "./topics";
 
   // New messages do not trigger a reload; their counts are polled.
-  const answer = read("topics.list", undefined, {
+  const answer = readListing("topics.list", {
     scopes: () => [records(place.namespace, "topics", "topic")],
     everyMs: 1_000,
   });

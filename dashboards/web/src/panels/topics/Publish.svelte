@@ -31,7 +31,7 @@
 
   function headersOf(text: string): Record<string, string> {
     const lines = text.split("\n").filter((line) => line.trim());
-    const parsed = Object.fromEntries(lines.flatMap((line) => Object.entries(headerOf(line, /[=:]/))));
+    const parsed = Object.fromEntries(lines.flatMap((line) => Object.entries(headerOf(line, /=|:\s/))));
     requireEffect(Object.keys(parsed).length === lines.length, "write each header once, as name=value");
     return parsed;
   }
