@@ -204,7 +204,7 @@ def test_another_tab_has_acted_first(browser: Browser, shared: ClusterProcess, n
     rival = replace(rival, prepare=lambda scene: None, fields={**rival.fields, **action.first[1]})
     with (
         root_tab(browser, shared.urls[0]) as tab,
-        root_tab(browser, shared.urls[1]) as other,
+        root_tab(browser, shared.urls[-1]) as other,
         trial_of(tab, action, shared) as trial,
     ):
         trial.open()
