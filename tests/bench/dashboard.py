@@ -68,7 +68,7 @@ def measure(browser: Browser, url: str) -> dict[str, list[float]]:
 
 def section(seconds: dict[str, list[float]], objects: int) -> str:
     """Return the part of the page."""
-    machine = machine_facts()
+    machine = machine_facts(ROOT)
     rows = [
         f"| {title} | {statistics.median(each):.2f} s | {max(each):.2f} s |"
         for title, each in seconds.items()
