@@ -12,7 +12,7 @@ type Write = NonNullable<Txn["success"]>[number];
 
 const ARCHIVED_MAX = 20;
 const ARCHIVED_BYTES_MAX = 2 << 20;
-const CONFLICT = "Nothing was changed: another client has changed this document. Review its new version first.";
+const CONFLICT = "Another client has changed this document, so nothing was saved. Review its new version first.";
 
 /** Write a document for all instances, if `isExpected` accepts the one that it replaces. Return what has happened. */
 export async function putDocument(

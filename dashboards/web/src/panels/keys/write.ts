@@ -11,7 +11,7 @@ import { DEFAULT_NAMESPACE, place } from "../../state/place.svelte";
 
 type Change = NonNullable<Txn["success"]>[number];
 
-const CHANGED = "Nothing was changed: another client has changed this key. Review its new value first.";
+const CHANGED = "Another client has changed this key. Review its new value first.";
 const EXISTS = "This key already exists.";
 
 async function unless(client: Confirmed, key: Bytes, modRevision: number, ...changes: Change[]): Promise<void> {
