@@ -62,6 +62,14 @@ VANISHED_MAX: Final = 200
 """Most vanished objects of one domain in one answer."""
 SESSIONS_MAX: Final = 5000
 """How many sessions are scanned to name a client."""
+FAILING_NOW: Final = (
+    "publishers_refused",
+    "service_unavailable",
+    "service_vanished",
+    "election_vanished",
+    "instance_crashed",
+)
+"""The findings that precede all other warnings, in this order."""
 
 _Key = tuple[str, int, str, str, str]
 _RESOLUTIONS: Final = {
@@ -379,7 +387,12 @@ def worst_first(findings: list[ClusterFinding]) -> list[ClusterFinding]:
     for finding in findings:
         by_kind.setdefault(finding.kind, []).append(finding)
     kept = islice(in_rotation(by_kind.values()), FINDINGS_MAX)
-    return sorted(kept, key=lambda each: (each.level != BAD, each.since_ms, _key(each)))
+    return sorted(kept, key=lambda each: (_urgency(each), each.since_ms, _key(each)))
+
+
+def _urgency(finding: ClusterFinding) -> tuple[bool, int]:
+    kind = finding.kind
+    return finding.level != BAD, (*FAILING_NOW, kind).index(kind)
 
 
 def _key(finding: ClusterFinding) -> _Key:

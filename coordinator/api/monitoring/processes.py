@@ -16,10 +16,14 @@ if TYPE_CHECKING:
 
 def process_of(node: Node, session: int) -> FindingProcess | None:
     """Return the process of a session that is live or has only just ended."""
-    record = _last_record(node, session)
-    if isinstance(record, Version):
-        record = node.keyspace.resolve(record)
-    return None if record is None else _decode(record.value)
+    value = _last_value(node, session)
+    return None if value is None else _decode(value)
+
+
+def ttl_of(node: Node, session: int) -> int:
+    """Return the TTL of such a session in milliseconds; 0 if it is unknown."""
+    value = _last_value(node, session)
+    return 0 if value is None else sessions.decode(value).ttl_ms
 
 
 async def past_process_of(node: Node, session: int) -> FindingProcess | None:
@@ -28,6 +32,13 @@ async def past_process_of(node: Node, session: int) -> FindingProcess | None:
         return None
     [value] = await values_of(node, [record])
     return None if value is None else _decode(value)
+
+
+def _last_value(node: Node, session: int) -> bytes | None:
+    record = _last_record(node, session)
+    if isinstance(record, Version):
+        record = node.keyspace.resolve(record)
+    return None if record is None else record.value
 
 
 def _last_record(node: Node, session: int) -> KeyValue | Version | None:

@@ -1,17 +1,17 @@
-"""Find services without a healthy instance, and instances that flap or keep crashing."""
+"""Find services without a healthy instance, and instances that crash or flap."""
 
 from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coordinator.api.monitoring import crash_loops
 from coordinator.api.monitoring.crash_loops import STABLE_MS
 from coordinator.api.monitoring.domain_events import CHANGES_MAX, EXPIRY, resolved
 from coordinator.api.monitoring.formatting import because, coordctl, counted, in_namespace, span
-from coordinator.api.monitoring.processes import process_of
-from coordinator.api.monitoring.thresholds import UNAVAILABLE_MS
+from coordinator.api.monitoring.processes import process_of, ttl_of
+from coordinator.api.monitoring.thresholds import RECENT_MS, UNAVAILABLE_MS
 from coordinator.api.monitoring.vanishing_scan import VanishingScan, vanished_resolution
 from coordinator.domains.services import model
 from coordinator.domains.services.model import DEFAULT_STATUSES
@@ -22,6 +22,8 @@ from coordinator_sdk.protocol.monitoring import FindingProcess
 from coordinator_sdk.protocol.services import _FAILED, CRITICAL, DRAINING, MAINTENANCE, STATUSES
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from coordinator.api.monitoring.object_scan import Name
     from coordinator.node.node import Node
     from coordinator.state.keyspace.ranges import Steps
@@ -32,9 +34,12 @@ if TYPE_CHECKING:
 
 UNAVAILABLE: Final = "service_unavailable"
 VANISHED: Final = "service_vanished"
+CRASHED: Final = "instance_crashed"
 FLAPPING: Final = "instance_flapping"
 STARTING_MS: Final = 40_000
 """Replaces `UNAVAILABLE_MS` while all critical instances are younger, and may still be starting."""
+TOGETHER_MS: Final = 2000
+"""Instances that register within this time have been started together."""
 INSTANCES_PER_UNIT: Final = 8
 OPERATIONS: Final = frozenset(("services.deregister", "services.probed", "services.set_status"))
 
@@ -55,6 +60,22 @@ class _Failures:
     process: FindingProcess | None = None
 
 
+class _Crashes(NamedTuple):
+    """The crashes in a service that have not been made up for.
+
+    Attributes:
+        replaceable_ms: An instance that has registered since this time replaces a crashed one.
+        what: Describes the latest.
+    """
+
+    first_ms: int
+    replaceable_ms: int
+    total: int
+    last_ms: int
+    what: str
+    process: FindingProcess | None
+
+
 class ServiceScan(VanishingScan):
     """Checks the instances of each service, and follows their changes of status."""
 
@@ -67,6 +88,7 @@ class ServiceScan(VanishingScan):
 
     def __init__(self, node: Node) -> None:
         self._failures: dict[Name, dict[str, _Failures]] = {}
+        self._crashes: dict[Name, _Crashes] = {}
         self._crash_loops = crash_loops.CrashLoops()
         self._served_until_ms: dict[Name, int] = {}
         """When an instance of a service last stopped taking traffic."""
@@ -95,6 +117,8 @@ class ServiceScan(VanishingScan):
             if after is None:
                 exit = crash_loops.EXPIRED if has_expired else crash_loops.DEREGISTERED
                 self._record_exit(before, exit)
+                if before.status not in _ON_PURPOSE and (has_expired or _failure_of(before)):
+                    self._record_crash(before, has_expired)
             if before.status not in DEFAULT_STATUSES:
                 continue
             if after is None or after.status not in DEFAULT_STATUSES:
@@ -111,6 +135,20 @@ class ServiceScan(VanishingScan):
             times = instance.registered_ms, self.node.machine.clock_ms
             self._crash_loops.record(service, instance.instance, exit, *times, process)
             self.watch(*service)
+
+    def _record_crash(self, instance: Instance, has_expired: bool) -> None:
+        service, now_ms = (instance.namespace, instance.service), self.node.machine.clock_ms
+        # A supervisor starts the replacement before the session expires. An instance that started
+        # together with the crashed one is no replacement.
+        silent_ms = now_ms - (ttl_of(self.node, instance.session) if has_expired else 0)
+        replaceable_ms = min(now_ms, max(silent_ms, instance.registered_ms + TOGETHER_MS))
+        start = now_ms, replaceable_ms, 1
+        if known := self._crashes.get(service):
+            start = known.first_ms, known.replaceable_ms, known.total + 1
+        cause = because(_failure_of(instance) or _EXPIRED)
+        what = f"Instance {_located(instance)} of service {_named(service)} has crashed{cause}"
+        process = process_of(self.node, instance.session)
+        self._crashes[service] = _Crashes(*start, now_ms, what, process)
 
     def _record_failure(self, instance: Instance, now_ms: int, reason: str) -> None:
         of_service = self._failures.setdefault((instance.namespace, instance.service), {})
@@ -140,33 +178,38 @@ class ServiceScan(VanishingScan):
             (yield from self._check_stability(service)) if service in self._failures else None
         )
         crash_loop = self._check_exits(service) if service in self._crash_loops else None
-        findings = health, flapping or crash_loop
+        crash = (yield from self._check_crashes(service)) if service in self._crashes else None
+        findings = health, flapping or crash_loop or (None if health else crash)
         return [finding for finding in findings if finding is not None]
+
+    def _instances(self, service: Name) -> Iterator[list[Instance]]:
+        """Yield the instances in units of work; the first is small, because it often suffices."""
+        (start, end), limit = model.instances(*service), 1
+        while chunk := self.view.scan(start, end, limit):
+            yield [model.instance_view(each) for each in chunk]
+            start, limit = chunk[-1].key + b"\0", INSTANCES_PER_UNIT
 
     def _check_health(self, service: Name) -> Steps[ClusterFinding | None]:
         statuses = Counter[str]()
         newest: Instance | None = None
         registered_ms = self.now_ms
-        (start, end), limit = model.instances(*service), 1
-        while chunk := self.view.scan(start, end, limit):
-            for instance in map(model.instance_view, chunk):
+        for instances in self._instances(service):
+            for instance in instances:
                 if instance.status in DEFAULT_STATUSES:
                     self._served_until_ms.pop(service, None)
                     return None
                 statuses[instance.status] += 1
                 if instance.status == CRITICAL:
                     registered_ms = min(registered_ms, instance.registered_ms)
-                    if newest is None or instance.revision > newest.revision:
-                        newest = instance
-            start, limit = chunk[-1].key + b"\0", INSTANCES_PER_UNIT
+                newest = max(newest or instance, instance, key=_relevance)
             yield
         if newest is None:
             self._served_until_ms.pop(service, None)
-            return None if statuses else self._vanished(service)
+            return self._vanished(service)
         changed_ms = self.node.keyspace.times.clock_of(newest.revision) or self.now_ms
         since_ms = self._served_until_ms.setdefault(service, changed_ms)
         self.watch(*service)
-        is_starting = self.now_ms - registered_ms < STARTING_MS
+        is_starting = CRITICAL in statuses and self.now_ms - registered_ms < STARTING_MS
         if self.now_ms - since_ms < (STARTING_MS if is_starting else UNAVAILABLE_MS):
             return None
         return self._unavailable(service, since_ms, statuses, newest)
@@ -175,22 +218,47 @@ class ServiceScan(VanishingScan):
         self, service: Name, since_ms: int, statuses: Counter[str], newest: Instance
     ) -> ClusterFinding:
         counts = ", ".join(
-            f"{statuses[status]:,} {'in maintenance' if status == MAINTENANCE else status}"
-            for status in STATUSES
-            if status in statuses
+            f"{statuses[status]:,} {_worded(status)}" for status in STATUSES if status in statuses
         )
         advice = "Fix what makes the instances critical, or start new ones."
-        if newest.status_after_probe:
+        if newest.status != CRITICAL:
+            advice = "If it is needed, return an instance to service, or start a new one."
+        elif newest.status_after_probe:
             advice += " If they are healthy, check that the cluster's leader can reach them."
         return self.finding(
             UNAVAILABLE,
             service,
             since_ms,
-            f"Service {_named(service)} has no healthy instances ({counts}). "
-            f"Instance {_located(newest)} is critical{because(newest.status_reason)}",
+            f"Service {_named(service)} has no healthy instances ({counts}). Instance "
+            f"{_located(newest)} is {_worded(newest.status)}{because(newest.status_reason)}",
             f"{advice} List them with their reasons",
             coordctl("service show", *service),
             process_of(self.node, newest.session),
+        )
+
+    def _check_crashes(self, service: Name) -> Steps[ClusterFinding | None]:
+        crashes, remaining, replaced = self._crashes[service], 0, 0
+        for instances in self._instances(service):
+            remaining += len(instances)
+            replaced += sum(each.registered_ms >= crashes.replaceable_ms for each in instances)
+            yield
+        missing = crashes.total - replaced
+        # A service without any instance is reported as vanished.
+        if missing <= 0 or not remaining or self.now_ms - crashes.last_ms >= RECENT_MS:
+            if self._crashes.get(service) is crashes:
+                del self._crashes[service]
+            return None
+        self.watch(*service)
+        return self.finding(
+            CRASHED,
+            service,
+            crashes.first_ms,
+            f"{crashes.what}. The service has lost {counted(missing, 'instance')}, and has "
+            f"{remaining:,} left",
+            "The process has ended, is hung, or cannot reach the cluster. Restart it, and check "
+            "that it registers",
+            coordctl("service show", *service),
+            crashes.process,
         )
 
     def _vanished(self, service: Name) -> ClusterFinding | None:
@@ -286,6 +354,15 @@ def _is_restart(before: KeyValue, after: KeyValue) -> bool:
     return set(old.incarnation).isdisjoint(new.incarnation)
 
 
+def _relevance(instance: Instance) -> tuple[bool, int]:
+    """Rank the unhealthy instances of a service: the latest critical one explains most."""
+    return instance.status == CRITICAL, instance.revision
+
+
+def _worded(status: str) -> str:
+    return "in maintenance" if status == MAINTENANCE else status
+
+
 def _named(service: Name) -> str:
     return f"{service[1]!r}{in_namespace(service[0])}"
 
@@ -301,5 +378,6 @@ def _located(instance: Instance) -> str:
 RESOLUTIONS: Final = {
     UNAVAILABLE: resolved("service {name} had no healthy instances for {duration}"),
     VANISHED: vanished_resolution("service", "instances"),
+    CRASHED: resolved("a crash in service {name} was reported for {duration}"),
     FLAPPING: resolved("instances of service {name} were unstable for {duration}"),
 }

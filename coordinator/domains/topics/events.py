@@ -1,4 +1,4 @@
-"""The findings of topics: hanging subscribers, shortened histories, and those of groups."""
+"""The findings of topics: refusals, hanging subscribers, shortened histories, and groups."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from coordinator.domains.topics.consumers import findings as consumers
 from coordinator.domains.topics.outstanding import Outstanding
 from coordinator.domains.topics.quotas.findings import KIND as SHORTENED
 from coordinator.domains.topics.quotas.findings import shortest_histories
+from coordinator.domains.topics.refusal_findings import KIND as REFUSED
+from coordinator.domains.topics.refusal_findings import RefusedPublishers
 from coordinator.domains.topics.subscriptions import feeds
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
@@ -90,8 +92,8 @@ class HangingSubscribers:
 
 
 def _finder(node: Node) -> Find:
-    finders = HangingSubscribers(node).find, shortest_histories(node).find
-    return lambda now_ms: (finding for find in finders for finding in find(now_ms))
+    finders = RefusedPublishers(node), HangingSubscribers(node), shortest_histories(node)
+    return lambda now_ms: (finding for each in finders for finding in each.find(now_ms))
 
 
 EVENTS = DomainEvents(
@@ -99,6 +101,7 @@ EVENTS = DomainEvents(
     scan=consumers.ConsumerScan,
     resolutions={
         "subscriber_stuck": resolved("a subscriber of {name} was stuck for {duration}"),
+        REFUSED: resolved("publishers to topic {name} were refused for {duration}"),
         SHORTENED: resolved("a quota shortened the history of topic {name} for {duration}"),
         **consumers.RESOLUTIONS,
     },

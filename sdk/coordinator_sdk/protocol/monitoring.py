@@ -38,10 +38,10 @@ class ClusterFinding(Struct, array_like=True):
         kind: For the cluster: ``no_leader``, ``not_serving``, ``slow_disk``, ``lacks_cpu``,
             ``member_lost``, ``no_space``, ``corrupt``, ``async_standby``, ``client_flood`` or
             ``task_failed``.
-            For applications: ``service_unavailable``, ``service_vanished``,
+            For applications: ``service_unavailable``, ``service_vanished``, ``instance_crashed``,
             ``instance_flapping``, ``election_vanished``, ``election_failing``, ``lock_stuck``,
             ``subscriber_stuck``, ``consumer_stalled``, ``backlog_growing``, ``backlog_filling``,
-            ``dead_letters``, ``history_shortened``,
+            ``publishers_refused``, ``dead_letters``, ``history_shortened``,
             ``schedule_failing``, ``schedule_missed``, ``schedule_skipped``,
             ``namespace_near_quota`` or ``prefix_near_quota``.
         level: ``bad`` or ``warning``.

@@ -74,9 +74,10 @@ async def test_a_service_without_healthy_instances(member: Monitored) -> None:
 
 
 @pytest.mark.medium
-async def test_deploys_and_maintenance_are_no_findings(member: Monitored) -> None:
+async def test_deploys_are_no_findings(member: Monitored) -> None:
     """Neither are a slow start, an orderly exit, or the expiry of an instance in maintenance."""
     await register(member, "paused", "a")
+    await register(member, "paused", "b")
     await set_status(member, "paused", "a", "maintenance")
     off = await register(member, "off", "a")
     await set_status(member, "off", "a", "maintenance")
@@ -264,7 +265,7 @@ async def test_a_crash_loop(member: Monitored, exit: str) -> None:
     assert finding.found.startswith("Service 'web' is in a crash loop")
     assert f"{instance!r}, {exit}" in finding.found
     await member.wait(95, step=5)
-    assert await member.found() == []
+    assert await member.found() == ([("instance_crashed", "web")] if exit == "expired" else [])
 
 
 @pytest.mark.medium

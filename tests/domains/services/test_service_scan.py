@@ -6,6 +6,7 @@ import pytest
 
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.findings import ServiceScan
+from coordinator_sdk.protocol.monitoring import ClusterFinding
 from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegister, ServiceSetStatus
 from tests.domains.fake_txn import FakeMachine
 from tests.domains.scanned import Scanned
@@ -32,6 +33,10 @@ class Service(Scanned):
         for status in statuses:
             reason = "no database" if status == "critical" else ""
             self.call(ServiceSetStatus(NS, WEB, instance, status, reason))
+
+    def instability(self, seconds: int) -> list[ClusterFinding]:
+        """Like `wait`, without the finding that a single crash causes."""
+        return [each for each in self.wait(seconds, seconds) if each.kind != "instance_crashed"]
 
     def crash(self, instance: str, exit: str, after: int) -> None:
         """Run a process for some seconds; one that is to be replaced stays registered."""
@@ -91,9 +96,71 @@ def test_a_service_that_is_stopped_on_purpose_is_not_reported(web: Service, end:
         web.call(ServiceDeregister(NS, WEB, "b"))
     else:
         web.set("a", end)
-        assert web.wait(60, step=10) == []
+        assert web.wait(19) == []
         web.expire(session)
     assert web.wait(60, step=10) == []
+
+
+@pytest.mark.parametrize(
+    ("status", "words"), [("maintenance", "in maintenance"), ("draining", "draining")]
+)
+def test_a_service_whose_instances_stay_out_of_service_is_unavailable(
+    web: Service, status: str, words: str
+) -> None:
+    web.start("a")
+    web.set("a", status)
+    finding = web.found_after(20)
+    assert finding.kind == "service_unavailable"
+    assert f"(1 {words}). Instance 'a' is {words}" in finding.found
+    web.set("a", "passing")
+    assert web.wait(1) == []
+
+
+@pytest.mark.parametrize("end", ["returned", "replaced", "forgotten"])
+def test_a_crash_is_reported_until_it_is_made_up_for(web: Service, end: str) -> None:
+    session = web.start("a")
+    web.start("b")
+    web.wait(1)
+    web.expire(session)
+    [finding] = web.wait(1)
+    assert (finding.kind, web.second_of(finding)) == ("instance_crashed", 1)
+    assert finding.found.startswith("Instance 'a' of service 'web' has crashed: its session")
+    assert web.wait(897, step=897) == [finding]
+    if end == "forgotten":
+        assert web.wait(1) == [finding]
+    else:
+        web.start("a" if end == "returned" else "c")
+    assert web.wait(1) == []
+
+
+def test_each_crash_needs_its_own_replacement(web: Service) -> None:
+    sessions = [web.start(name) for name in "abc"]
+    web.wait(100, step=100)
+    web.start("started before the expiry")
+    web.expire(sessions[0])
+    assert web.wait(1) == []
+    web.wait(100, step=100)
+    for session in sessions[1:]:
+        web.expire(session)
+    assert web.wait(1)[0].found.endswith("has lost 2 instances, and has 1 left")
+    web.start("d")
+    assert web.wait(1)[0].found.endswith("has lost 1 instance, and has 2 left")
+
+
+@pytest.mark.parametrize("end", ["maintenance", "draining", "deregistered", "exception"])
+def test_only_an_unplanned_end_is_a_crash(web: Service, end: str) -> None:
+    session = web.start("a")
+    web.start("b")
+    web.wait(100, step=100)
+    if end == "exception":
+        reason = "its program failed: KeyError"
+        web.call(ServiceSetStatus(NS, WEB, "a", "critical", reason, session=session))
+    if end in ("deregistered", "exception"):
+        web.call(ServiceDeregister(NS, WEB, "a"))
+    else:
+        web.set("a", end)
+        web.expire(session)
+    assert [each.kind for each in web.wait(1)] == ["instance_crashed"] * (end == "exception")
 
 
 def test_an_instance_flaps_from_its_second_recovery_until_it_is_stable(web: Service) -> None:
@@ -130,7 +197,7 @@ def test_the_instance_that_flaps_most_is_named_until_it_is_in_maintenance(web: S
 def test_an_instance_whose_session_keeps_expiring_flaps(web: Service) -> None:
     web.start("steady")
     for _ in range(3):
-        assert web.wait(1) == []
+        assert web.instability(1) == []
         web.crash("a", "expired", after=70)
     [finding] = web.wait(1)
     assert finding.found.endswith("It has failed 3 times in 2 min: its session expired")
@@ -140,7 +207,7 @@ def test_an_instance_whose_session_keeps_expiring_flaps(web: Service) -> None:
 def test_three_early_exits_are_a_crash_loop(web: Service, exit: str, early: int) -> None:
     web.start("steady")
     for number, after in enumerate([early, 5, early, 5, early - 1]):
-        assert web.wait(1) == []
+        assert web.instability(1) == []
         web.crash(f"pod-{number}", exit, after)
     [finding] = web.wait(1)
     assert web.second_of(finding) == early + 7
@@ -148,8 +215,8 @@ def test_three_early_exits_are_a_crash_loop(web: Service, exit: str, early: int)
     [finding] = web.wait(1)
     assert "is in a crash loop: its instances have exited soon after starting 4" in finding.found
     assert finding.found.endswith(f"The latest, 'pod-5', {exit}")
-    assert len(web.wait(88, step=88)) == 1
-    assert web.wait(1) == []
+    assert len(web.instability(88)) == 1
+    assert web.instability(1) == []
 
 
 @pytest.mark.parametrize("server", ["", "one server with several workers"])
@@ -174,4 +241,4 @@ def test_instances_that_ran_side_by_side_are_no_crash_loop(web: Service, exit: s
             web.expire(session)
         else:
             web.call(ServiceDeregister(NS, WEB, name))
-        assert web.wait(2) == []
+        assert web.instability(2) == []

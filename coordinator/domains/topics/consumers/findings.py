@@ -421,7 +421,7 @@ class ConsumerScan(ObjectScan):
         share, what = max(shares)
         if share < FILLING_SHARE or count < 2:
             return None
-        return self._filling(place, f"{min(share, 1):.0%} of {what}. Publishing will soon fail")
+        return self._filling(place, f"{min(share, 1):.0%} of {what}. What does not fit is refused")
 
     def _filling(self, place: Name, what: str) -> ClusterFinding:
         return self.finding(
