@@ -104,6 +104,11 @@ export type KeyRange = Encoded<{ key: Bytes }> & Partial<Encoded<{ range_end: By
 /** As the start or the end of a range: no bound on that side. */
 export const UNBOUNDED = "AA==" as Bytes;
 
+/** Whether a key comes before the end of a range, which may be unbounded. */
+export function isBefore(key: Uint8Array, end: Uint8Array): boolean {
+  return toBase64(end) === UNBOUNDED || compareBytes(key, end) < 0;
+}
+
 /** The range of all keys that begin with a prefix; all keys if it is empty. */
 export function rangeBelow(prefix: Uint8Array): Required<KeyRange> {
   return encoded({

@@ -1,5 +1,6 @@
 <script lang="ts">
   import { untrack } from "svelte";
+  import { MediaQuery } from "svelte/reactivity";
 
   import { plural } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
@@ -7,6 +8,7 @@
   import { panelOf, prefetch, type Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
+  import Contained from "../ui/Contained.svelte";
   import Actions from "./Actions.svelte";
   import { keyboard } from "./keyboard.svelte";
   import Login from "./Login.svelte";
@@ -25,6 +27,9 @@
   const isShown = $derived(cluster.epoch > 0 && cluster.connection !== "login");
   let main: HTMLElement | undefined = $state();
   let isMenuOpen = $state(false);
+  const isNarrow = new MediaQuery("max-width: 820px");
+  /** Whether the menu lies over the page, which must then be out of the keyboard's reach. */
+  const isCovered = $derived(isMenuOpen && isNarrow.current);
   let shownPanel = "";
 
   const PREFETCH_MS = 500;
@@ -74,14 +79,14 @@
 
 <svelte:window onkeydown={keyboard.press} />
 
-<a class="skip" href="#content" onclick={(event) => (event.preventDefault(), main?.focus())}>
+<a class="skip" href="#content" inert={isCovered} onclick={(event) => (event.preventDefault(), main?.focus())}>
   Skip to content
 </a>
 {#key cluster.visit}
-  <Navigation isOpen={isMenuOpen} close={() => (isMenuOpen = false)} />
-  <div class="beside" class:stale={cluster.isSilent}>
+  <Navigation isOpen={isCovered} close={() => (isMenuOpen = false)} />
+  <div class="beside" class:stale={cluster.isSilent} inert={isCovered}>
     <TopBar openMenu={() => (isMenuOpen = true)} />
-    <Notices />
+    <Contained><Notices /></Contained>
     <main id="content" tabindex="-1" data-panel={place.panel} bind:this={main}>
       {#if cluster.connection === "connecting"}
         <p class="dim">
@@ -92,7 +97,7 @@
         {#await page}
           <p class="visually-hidden">Loading</p>
         {:then shown}
-          {#if shown}{#key shown}<shown.Page name={shown.name} />{/key}{/if}
+          {#if shown}{#key shown}<Contained><shown.Page name={shown.name} /></Contained>{/key}{/if}
         {:catch}
           <p role="alert">
             This page could not be loaded. The dashboard may have been upgraded since you opened it.

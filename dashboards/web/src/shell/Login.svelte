@@ -2,6 +2,7 @@
 <script lang="ts">
   import { modal } from "../lib/modal";
   import { Attempt } from "../state/attempt.svelte";
+  import { cluster } from "../state/cluster.svelte";
   import { session } from "../state/session.svelte";
   import Field from "../ui/Field.svelte";
 
@@ -35,6 +36,9 @@
   {:else}
     <form onsubmit={submit}>
       <h2 id="login-title">Log in to {location.host}</h2>
+      {#if cluster.hasLoginEnded}
+        <p data-fact="login-ended">Your login has ended, for example because the password was changed.</p>
+      {/if}
       <Field autocomplete="username" autocapitalize="none" required bind:value={user}>User</Field>
       <Field type="password" autocomplete="current-password" required bind:value={password}>Password</Field>
       {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}

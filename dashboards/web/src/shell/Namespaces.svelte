@@ -57,6 +57,7 @@
 
 <style>
   select {
+    min-width: 0;
     max-width: 160px;
   }
 

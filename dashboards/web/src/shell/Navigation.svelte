@@ -1,12 +1,16 @@
 <script lang="ts">
+  import { tick } from "svelte";
+
   import { span } from "../lib/format";
   import { dialog } from "../state/dialog.svelte";
+  import { rememberFocus } from "../state/focus.svelte";
   import { health, toneOf } from "../state/health.svelte";
   import { allowedPanels, GROUPS, type Panel } from "../state/panels";
   import { href, place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
   import { ticking } from "../state/ticking.svelte";
   import { followUsage } from "../state/usage.svelte";
+  import HelpLink from "../ui/HelpLink.svelte";
   import ChangePassword from "./ChangePassword.svelte";
 
   let { isOpen, close }: { isOpen: boolean; close: () => void } = $props();
@@ -19,13 +23,25 @@
       ({ members }) => members.length,
     ),
   );
+  let home: HTMLElement | undefined = $state();
+
+  // The focus moves into the open menu, and back to where it was once the menu closes.
+  $effect.pre(() => {
+    if (!isOpen) return;
+    const restore = rememberFocus();
+    void tick().then(() => home?.focus());
+    return () => {
+      if (home?.parentElement?.contains(document.activeElement)) (document.activeElement as HTMLElement).blur();
+      restore();
+    };
+  });
 </script>
 
 <svelte:window onkeydown={(event) => isOpen && event.key === "Escape" && close()} />
 
 {#if isOpen}<button type="button" class="veil" aria-label="Close the menu" onclick={close}></button>{/if}
 <nav aria-label="Pages" class:open={isOpen}>
-  <a class="brand" href={href("overview")}>
+  <a class="brand" href={href("overview")} onclick={close} bind:this={home}>
     <svg viewBox="0 0 32 32" width="22" height="22" aria-hidden="true">
       <path d="M16 5 27 16 16 27 5 16Z" fill="none" stroke="currentColor" stroke-width="2.5" />
       <path d="M16 11 21 16 16 21 11 16Z" fill="currentColor" />
@@ -58,7 +74,8 @@
     </div>
   {/if}
   <p class="help small">
-    <a href="/manual/docs/getting-started.html">Guide</a> · <a href="/manual/">Manual</a> · <a href="/docs">HTTP API</a>
+    <HelpLink path="/manual/docs/getting-started.html">Guide</HelpLink> · <HelpLink path="/manual/">Manual</HelpLink> ·
+    <HelpLink path="/docs">HTTP API</HelpLink>
   </p>
   <div class="who">
     {#if session.user}
@@ -199,6 +216,7 @@
     nav.open {
       visibility: visible;
       transform: none;
+      transition-property: transform; /* Only a visible menu can take the focus. */
     }
 
     .veil {

@@ -10,6 +10,7 @@
   import { clock } from "../state/times.svelte";
   import Command from "../ui/Command.svelte";
   import Findings from "../ui/Findings.svelte";
+  import HelpLink from "../ui/HelpLink.svelte";
   import Sentence from "../ui/Sentence.svelte";
 
   const DRILL = "/manual/docs/howto/drills.html#lost-quorum";
@@ -45,7 +46,7 @@
     <p class:detail={place.panel !== "overview"}>
       {#if lost}<Sentence text={lost.advice} />{/if}
       {#if cluster.sample && place.panel !== "cluster"}<a href={href("cluster")}>View the members</a>.{/if}
-      {#if isRaft && !health.ownStall}See <a href={DRILL}>how to recover from a lost quorum</a>.{/if}
+      {#if isRaft && !health.ownStall}See <HelpLink path={DRILL}>how to recover from a lost quorum</HelpLink>.{/if}
     </p>
     <p class="small detail">
       The outage began at {clock(sinceMs)}, as observed by member '{own}'. Until it ends, the dashboard is read-only and

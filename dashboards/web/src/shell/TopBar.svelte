@@ -166,13 +166,23 @@
     }
   }
 
-  /* Keep the bar on one line. The palette can switch the time zone and the theme. */
+  /* Keep the bar on one line. The palette can switch the time zone. */
   @media (max-width: 480px) {
     dl,
     .detail,
-    .zone,
-    .theme {
+    .zone {
       display: none;
+    }
+
+    .controls {
+      flex: 1 1 190px;
+      justify-content: flex-end;
+      gap: 4px;
+      min-width: 0;
+    }
+
+    .controls button {
+      flex: none;
     }
   }
 </style>

@@ -3,6 +3,7 @@
   import { on } from "svelte/events";
 
   import { cluster } from "../state/cluster.svelte";
+  import { keepFocus } from "../state/focus.svelte";
   import type { Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
   import { parseMoment, zoneHint } from "../state/times.svelte";
@@ -25,6 +26,7 @@
     }
   });
   let overtaken = $state(0);
+  keepFocus(() => place.isPast);
 
   let problem = $state("");
 

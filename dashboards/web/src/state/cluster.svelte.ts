@@ -6,7 +6,7 @@ import type { ClusterSample, HelloResult, MemberStanding } from "coordinator-sdk
 import { PageConnection } from "../lib/connection";
 import type { Unconfirmed } from "../lib/destructive";
 import { inOrder } from "../lib/format";
-import { isLogoutPending, PATIENCE_MS } from "../lib/login";
+import { isLogoutPending, PATIENCE_MS, storedLogin } from "../lib/login";
 import { isReached } from "../lib/standing";
 import { ticking } from "./ticking.svelte";
 
@@ -26,6 +26,8 @@ class Cluster {
   /** The origin of the connected member. */
   origin = $state(location.origin);
   reason = $state("");
+  /** Whether the cluster has refused the login that the browser had. */
+  hasLoginEnded = $state(false);
   hello = $state.raw<HelloResult | null>(null);
   /** Counts connections; data read over an earlier one may be stale. */
   epoch = $state(0);
@@ -130,6 +132,7 @@ class Cluster {
       // A greeting needs no permission, so it is denied only if its user does not exist.
       this.askForLogin();
       this.reason = error.message;
+      this.hasLoginEnded = storedLogin() !== undefined && !isLogoutPending();
     } else {
       if (this.connection !== "login") this.#disconnected(error?.message ?? "");
       if (state === "refused") setTimeout(() => this.#retryIfRefused(), REFUSED_RETRY_MS);
@@ -144,19 +147,26 @@ class Cluster {
     this.hello = hello;
     this.origin = this.client.origin;
     if (isLogoutPending()) return this.askForLogin();
-    // Such a greeting proves no login, and closing the form would discard what has been typed.
-    if (this.connection === "login" && hello.leaderless_ms) return;
-    this.connection = "live";
-    this.reason = "";
-    this.epoch++;
-    this.#watch();
+    // Closing the form without proof of a login would discard what has been typed.
+    if (this.connection !== "login" || !hello.leaderless_ms) this.#goLive();
     if (hello.leaderless_ms) void this.#checkLogin(hello);
   }
 
-  /** A member that is not serving greets everybody, so only a local read shows that a login is needed. */
+  #goLive(): void {
+    this.connection = "live";
+    this.reason = "";
+    this.hasLoginEnded = false;
+    this.epoch++;
+    this.#watch();
+  }
+
+  /** A member that is not serving greets everybody, so only a local read shows whether a login is needed. */
   async #checkLogin(hello: HelloResult): Promise<void> {
     try {
-      await this.client.call("locks.list", { namespace: "default", limit: 1, serializable: true });
+      const { enabled, user } = await this.client.call("auth.whoami", { serializable: true });
+      if (hello !== this.client.hello || isLogoutPending()) return;
+      if (enabled && !user) this.askForLogin();
+      else if (this.connection === "login") this.#goLive();
     } catch (error) {
       if (hello === this.client.hello && hasCode(error, "unauthenticated")) this.askForLogin();
     }

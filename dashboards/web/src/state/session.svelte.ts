@@ -3,7 +3,7 @@
 import { hasCode } from "coordinator-sdk/connection";
 import type { Action, DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
 
-import { base64Of, bytesOf, compareBytes, encoded, fromBase64, toBase64, UNBOUNDED, type Bytes, type KeyRange } from "../lib/bytes";
+import { base64Of, bytesOf, compareBytes, encoded, fromBase64, isBefore, toBase64, UNBOUNDED, type Bytes, type KeyRange } from "../lib/bytes";
 import type { Confirmed } from "../lib/destructive";
 import { isLogoutPending, logIn, LOGIN_KEY, logOut, LOGOUT_KEY, storedLogin } from "../lib/login";
 import { cluster } from "./cluster.svelte";
@@ -35,7 +35,7 @@ class Session {
 
   constructor() {
     addEventListener("storage", ({ key }) => {
-      if (key === LOGOUT_KEY || (key === LOGIN_KEY && cluster.connection !== "login")) this.#startOver();
+      if (key === LOGOUT_KEY || key === LOGIN_KEY) this.#startOver();
     });
     setInterval(() => this.#poll(), POLL_MS);
     cluster.onForget(() => this.#forget());
@@ -162,17 +162,23 @@ class Session {
     return readable.some(isForAll) ? null : readable;
   }
 
-  /** The parts of a range that the user may read. */
-  readableIn(range: Required<KeyRange>): KeyRange[] {
-    const [start, end] = [fromBase64(range.key), fromBase64(range.range_end)];
-    const parts = this.readable?.flatMap((right) => {
+  /** The parts of a range that the user may read, in order and without overlaps. */
+  readableIn(range: Required<KeyRange>): Required<KeyRange>[] {
+    if (!this.readable) return [range];
+    const parts: Required<KeyRange>[] = [];
+    const end = fromBase64(range.range_end);
+    let start = fromBase64(range.key);
+    for (const right of this.readable.toSorted((a, b) => compareBytes(bytesOf(a, "key"), bytesOf(b, "key")))) {
       const [first, last] = [bytesOf(right, "key"), bytesOf(right, "range_end")];
-      const bound = !last.length ? Uint8Array.of(...first, 0) : toBase64(last) === UNBOUNDED ? end : last;
+      const bound = last.length ? last : Uint8Array.of(...first, 0);
       const from = compareBytes(first, start) > 0 ? first : start;
-      const to = compareBytes(bound, end) < 0 ? bound : end;
-      return compareBytes(from, to) < 0 ? encoded({ key: toBase64(from), range_end: toBase64(to) }) : [];
-    });
-    return parts ?? [range];
+      const to = toBase64(bound) !== UNBOUNDED && isBefore(bound, end) ? bound : end;
+      if (!isBefore(from, to)) continue;
+      parts.push(encoded({ key: toBase64(from), range_end: toBase64(to) }));
+      if (to === end) break;
+      start = to;
+    }
+    return parts;
   }
 
   /** Whether the user may make a change, and it can succeed now. */
@@ -204,8 +210,7 @@ function containsKey(right: KeyPermission, key: Uint8Array): boolean {
   const begin = compareBytes(bytesOf(right, "key"), key);
   const end = base64Of(right, "range_end");
   if (!end) return begin === 0;
-  const isBefore = end === UNBOUNDED || compareBytes(key, fromBase64(end)) < 0;
-  return begin <= 0 && isBefore;
+  return begin <= 0 && isBefore(key, fromBase64(end));
 }
 
 /** Whether a permission covers all keys; a key has at least one byte. */

@@ -1,6 +1,8 @@
 <script lang="ts">
   import type { Snippet } from "svelte";
 
+  import Contained from "./Contained.svelte";
+
   interface Props {
     title?: string;
     /** Beside the title. */
@@ -19,7 +21,7 @@
       {#if aside}<div class="row small dim">{@render aside()}</div>{/if}
     </header>
   {/if}
-  {@render children()}
+  <Contained>{@render children()}</Contained>
 </section>
 
 <style>

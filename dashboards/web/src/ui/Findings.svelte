@@ -5,7 +5,7 @@
 
   import { count, process } from "../lib/format";
   import { health, subjectOf } from "../state/health.svelte";
-  import { href, place } from "../state/place.svelte";
+  import { href, hrefIn, place } from "../state/place.svelte";
   import { clock } from "../state/times.svelte";
   import Command from "./Command.svelte";
   import Sentence from "./Sentence.svelte";
@@ -56,10 +56,8 @@
   /** The address of the finding's subject; empty if that page is already shown. */
   function addressOf(finding: ClusterFinding): string {
     const { panel, namespace, name } = subjectOf(finding);
-    const fragment = href(panel, name ? [name] : []);
-    if (namespace && namespace !== place.namespace) return `?${new URLSearchParams({ namespace })}${fragment}`;
-    const isShown = panel === place.panel && name === place.name;
-    return isShown ? "" : fragment;
+    const address = hrefIn(namespace || place.namespace, href(panel, name ? [name] : []));
+    return address === href(place.panel, place.name ? [place.name] : []) ? "" : address;
   }
 </script>
 

@@ -4,14 +4,17 @@
 
   import { count } from "../lib/format";
   import Loss from "./Loss.svelte";
+  import { problemsOf } from "./problems";
   import { healthy, healthyText, SIGNS, STATUSES, type Counts } from "./statuses";
 
-  let { service }: { service: Counts & { loss?: VanishedObject | undefined } } = $props();
+  let { service }: { service: Counts & { service: string; loss?: VanishedObject | undefined } } = $props();
 
   const { statuses, instances, loss } = $derived(service);
   const unusual = $derived(STATUSES.filter((status) => status !== "passing" && statuses[status]));
+  /** A crashed instance has no record, so the counts do not include it. */
+  const hasCrash = $derived(problemsOf("services", service.service).some(({ kind }) => kind === "instance_crashed"));
   const tone = $derived.by(() => {
-    if (healthy(service)) return unusual.length ? "" : "ok";
+    if (healthy(service)) return unusual.length || hasCrash ? "" : "ok";
     if (statuses["critical"]) return "bad";
     return instances ? "warn" : "";
   });
@@ -25,6 +28,7 @@
     {#each unusual as status (status)}
       <span class={status}><span aria-hidden="true">{SIGNS[status]}</span> {count(statuses[status] ?? 0)} {status}</span>
     {/each}
+    {#if hasCrash}<span class="critical"><span aria-hidden="true">{SIGNS["critical"]}</span> instance crashed</span>{/if}
   {/if}
 </span>
 

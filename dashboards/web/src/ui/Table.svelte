@@ -37,7 +37,11 @@
   let { items, columns, label, noun, keyOf, href, problems, isPartial = false, step = 50, isDense = false }: Props = $props();
 
   const MORE_ROWS = 100;
+  /** The font size for which the columns' widths are given. */
+  const FONT_PX = 13;
   let width = $state(0);
+  /** How much larger the text is, because of the browser's minimum font size. */
+  let scale = $state(1);
 
   const parameter = $derived(`sort-${noun.replaceAll(" ", "-")}`);
   const moreParameter = $derived(`more-${noun.replaceAll(" ", "-")}`);
@@ -50,10 +54,14 @@
     return sorted(items, { column: severity, isDescending: true });
   });
   const rows = $derived(ordered.slice(0, step + extraRows));
-  const visible = $derived(fitted(columns, width || Infinity, order));
+  const visible = $derived(fitted(columns, width / scale || Infinity, order));
   const moved = $derived(columns.filter((column) => column.movesBelowName && !visible.includes(column)));
-  const isStacked = $derived(width > 0 && widthOf(visible) > width);
+  const isStacked = $derived(width > 0 && widthOf(visible) * scale > width);
   keepFocus(() => rows);
+
+  function measureText(table: HTMLElement): void {
+    scale = Math.max(1, Number.parseFloat(getComputedStyle(table).fontSize) / FONT_PX || 1);
+  }
 
   const isLaidOut = $derived(width > 0);
   $effect(() => {
@@ -89,7 +97,7 @@
 {/snippet}
 
 <div bind:clientWidth={width}>
-  <table aria-label={label} class:stacked={isStacked} class:dense={isStacked && isDense} class:linked={href}>
+  <table aria-label={label} {@attach measureText} class:stacked={isStacked} class:dense={isStacked && isDense} class:linked={href}>
     <thead>
       <tr>
         {#each visible as column (column.title)}
@@ -99,7 +107,7 @@
             aria-sort={direction}
             class:numeric={isNumeric(column)}
             class:unsortable={!column.value}
-            style:width={column.width && !isStacked ? `${column.width}px` : undefined}
+            style:width={column.width && !isStacked ? `${column.width * scale}px` : undefined}
           >
             {#if column.value}
               <button type="button" onclick={() => place.filter(parameter, nextOrder(column, order))}>

@@ -61,7 +61,9 @@
     flex: none;
     gap: 3px;
     justify-items: center;
-    width: 52px;
+    width: min-content;
+    min-width: 52px;
+    overflow-wrap: normal;
     font-size: 11px;
     line-height: 1.15;
     text-align: center;

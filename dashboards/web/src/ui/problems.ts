@@ -8,9 +8,11 @@ import { place } from "../state/place.svelte";
 const LABELS: Record<string, string> = {
   service_unavailable: "Unavailable",
   service_vanished: "Instances lost",
+  instance_crashed: "Instance crashed",
   instance_flapping: "Flapping",
   election_vanished: "Candidates lost",
   election_failing: "Failing",
+  publishers_refused: "Refusing publishers",
   consumer_stalled: "Stalled",
   backlog_growing: "Falling behind",
   backlog_filling: "Filling its topic",

@@ -55,8 +55,11 @@
       verb: "Change password",
       text: "The user's existing tokens will stop working.",
       label: "New password",
-      act: (client, password) =>
-        client.call("users.change_password", { user: name, password }).then(() => `The password of ${name} was changed.`),
+      act: async (client, password) => {
+        if (name === session.user) await session.changePassword(client, "", password);
+        else await client.call("users.change_password", { user: name, password });
+        return `The password of ${name} was changed.`;
+      },
     });
   }
 

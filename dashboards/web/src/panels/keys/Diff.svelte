@@ -1,8 +1,10 @@
 <!-- What differs between two values of a key; both sides say which revision they are. -->
 <script lang="ts">
   import type { KeyValue } from "coordinator-sdk/protocol";
+  import { onDestroy } from "svelte";
 
   import { bytesOf, encoded, type Bytes } from "../../lib/bytes";
+  import { rememberFocus } from "../../state/focus.svelte";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import { diff } from "./diff";
@@ -21,6 +23,8 @@
   const answer = read("kv.range", () => ({ ...encoded({ key }), revision: from }), { isLiveOnly: true });
 
   const isOlder = $derived(from < to.mod_revision);
+
+  onDestroy(rememberFocus());
 </script>
 
 <Loaded of={answer}>

@@ -4,6 +4,7 @@
   import { partsOf } from "../../lib/keynames";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
+  import { session } from "../../state/session.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Level from "./Level.svelte";
   import { level } from "./tree";
@@ -24,10 +25,11 @@
     return within !== null && fromBase64(folder).every((byte, at) => within[at] === byte);
   }
 
+  const ranges = $derived(session.readableIn(rangeBelow(fromBase64(prefix))));
   const answer = resource({
-    key: () => [prefix, wanted],
+    key: () => [ranges, wanted],
     ask: (revision) => level(prefix, wanted, revision),
-    scopes: () => [rangeBelow(fromBase64(prefix))],
+    scopes: () => ranges,
   });
   /** The selected key, if it comes after the entries that are loaded. */
   const later = $derived.by(() => {
@@ -75,8 +77,10 @@
       {#if next}
         <button type="button" class="small" onclick={() => (wanted += 2 * STEP)}>Load more keys</button>
       {/if}
+    {:else if ranges.length}
+      <p class="dim">There are no {session.readable ? "readable " : ""}keys here{place.isPast ? " at this revision" : ""}.</p>
     {:else}
-      <p class="dim">There are no keys here{place.isPast ? " at this revision" : ""}.</p>
+      <p class="dim">You do not have permission to read any keys here.</p>
     {/if}
   {/snippet}
 </Loaded>

@@ -35,11 +35,8 @@
 
 <div class="keys">
   <Card title="Tree">
-    {#if session.readable && !prefix}
-      <Readable rights={session.readable} />
-    {:else}{#key prefix}
-      <Level prefix={encodeText(prefix)} {chosen} label="Keys" />
-    {/key}{/if}
+    {#if session.readable}<Readable rights={session.readable} />{/if}
+    {#key prefix}<Level prefix={encodeText(prefix)} {chosen} label="Keys" />{/key}
   </Card>
   {#if chosen}
     {#key chosen}<Key key={chosen} />{/key}

@@ -2,45 +2,23 @@
 <script lang="ts">
   import type { KeyPermission } from "coordinator-sdk/protocol";
 
-  import { base64Of, bytesOf, prefixEnd, shown, textOf, toBase64 } from "../../lib/bytes";
-  import { partsOf } from "../../lib/keynames";
-  import { href } from "../../state/place.svelte";
+  import { rangeOf } from "../access/rights";
 
   let { rights }: { rights: KeyPermission[] } = $props();
 
-  /** The prefix that a permission covers, if it covers a prefix that is valid text. */
-  function prefixOf(right: KeyPermission): string | null {
-    const begin = bytesOf(right, "key");
-    return toBase64(prefixEnd(begin)) === base64Of(right, "range_end") ? textOf(begin) : null;
-  }
+  /** Several roles may grant the same range. */
+  const ranges = $derived([...new Set(rights.map(rangeOf))].sort());
 </script>
 
-{#if rights.length}
+{#if ranges.length}
   <p class="small dim">You can read these keys:</p>
-  <ul>
-    {#each rights as right (`${base64Of(right, "key")} ${base64Of(right, "range_end")}`)}
-      {@const name = shown(bytesOf(right, "key"))}
-      {@const prefix = prefixOf(right)}
-      <li>
-        {#if prefix}
-          <a class="name" href={href("keys", [], new URLSearchParams({ prefix }))}>{prefix}…</a>
-        {:else}
-          <a class="name" href={href("keys", partsOf(base64Of(right, "key")))}>{name}</a>
-          {#if right.range_end}(start of a key range){/if}
-        {/if}
-      </li>
-    {/each}
+  <ul class="small" aria-label="Readable keys">
+    {#each ranges as range (range)}<li class="name">{range}</li>{/each}
   </ul>
-{:else}
-  <p class="dim">You do not have permission to read any keys.</p>
 {/if}
 
 <style>
   ul {
-    margin: 6px 0 0;
-  }
-
-  li {
-    padding: 3px 0;
+    margin-bottom: 10px;
   }
 </style>

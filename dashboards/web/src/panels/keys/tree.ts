@@ -5,8 +5,9 @@
 
 import type { RangeResult } from "coordinator-sdk/protocol";
 
-import { bytesOf, fromBase64, prefixEnd, rangeBelow, shown, toBase64, type Bytes } from "../../lib/bytes";
+import { bytesOf, compareBytes, fromBase64, isBefore, prefixEnd, rangeBelow, shown, toBase64, type Bytes } from "../../lib/bytes";
 import { cluster } from "../../state/cluster.svelte";
+import { session } from "../../state/session.svelte";
 
 const SLASH = 0x2f;
 const BATCH = 40;
@@ -26,7 +27,7 @@ export interface Level {
   next: Bytes | null;
 }
 
-/** Read at least `wanted` entries below a prefix, if there are that many; `from` skips earlier keys. */
+/** Read at least `wanted` readable entries below a prefix, if there are that many; `from` skips earlier keys. */
 export async function level(
   prefix: Bytes,
   wanted: number,
@@ -34,19 +35,23 @@ export async function level(
   from?: Bytes,
 ): Promise<Level> {
   const base = fromBase64(prefix);
-  const range = rangeBelow(base);
+  const ranges = session.readableIn(rangeBelow(base));
   const entries: Entry[] = [];
-  let next: Bytes | null = from ?? range.key;
+  let next: Bytes | null = from ?? ranges[0]?.key ?? null;
   for (let readings = 0; next && entries.length < wanted && readings < READINGS_MAX; readings++) {
+    const start = fromBase64(next);
+    const range = ranges.find(({ range_end }) => isBefore(start, fromBase64(range_end)));
+    if (!range) return { entries, next: null };
     const answer: RangeResult = await cluster.client.call("kv.range", {
       ...range,
-      key: next,
+      key: compareBytes(start, fromBase64(range.key)) > 0 ? next : range.key,
       limit: BATCH,
       keys_only: true,
       revision,
       serializable: true,
     });
-    next = null;
+    const isLastRange = range === ranges.at(-1);
+    next = isLastRange ? null : range.range_end;
     for (const [at, kv] of answer.kvs.entries()) {
       const bytes = bytesOf(kv, "key");
       const cut = bytes.indexOf(SLASH, base.length);
@@ -61,7 +66,7 @@ export async function level(
         entries.push({ name, key: toBase64(folder), isFolder: true });
         const behind = prefixEnd(folder);
         const following = answer.kvs[at + 1];
-        if (following || answer.more) next = toBase64(behind);
+        if (following || answer.more || !isLastRange) next = toBase64(behind);
         break;
       }
     }

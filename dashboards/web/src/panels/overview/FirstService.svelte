@@ -6,6 +6,7 @@
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
   import Command from "../../ui/Command.svelte";
+  import HelpLink from "../../ui/HelpLink.svelte";
 
   const command = $derived(
     [
@@ -31,8 +32,8 @@
       <p class="dim">
         The instance stays registered until you press <kbd>Ctrl</kbd> <kbd>C</kbd>. In a source checkout, use
         <code>.venv/bin/coordctl</code>. For Python, see the
-        <a href="/manual/docs/getting-started.html">tutorial</a> and the
-        <a href="/manual/docs/guide/services.html">guide to services</a>.
+        <HelpLink path="/manual/docs/getting-started.html">tutorial</HelpLink> and the
+        <HelpLink path="/manual/docs/guide/services.html">guide to services</HelpLink>.
       </p>
     </div>
   </Card>

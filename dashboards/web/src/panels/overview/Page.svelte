@@ -9,6 +9,7 @@
   import { clock } from "../../state/times.svelte";
   import Card from "../../ui/Card.svelte";
   import Charts from "../../ui/Charts.svelte";
+  import Contained from "../../ui/Contained.svelte";
   import Findings from "../../ui/Findings.svelte";
   import Head from "../../ui/Head.svelte";
   import Contents from "./Contents.svelte";
@@ -33,7 +34,7 @@
     {#if !cluster.isLive}
       This page shows the state as of {clock(cluster.heardAt)}.
     {:else}
-      <Headline services={services ? services.loaded() : []} />
+      <Contained><Headline services={services ? services.loaded() : []} /></Contained>
       {#if sample && !isSampleBehind}
         <span data-fact="verdict">{verdict(sample, health.notServing)}</span>
       {:else if !seesCluster}
@@ -44,13 +45,13 @@
   {/snippet}
 </Head>
 
-<Findings findings={health.issues} />
+<Contained><Findings findings={health.issues} /></Contained>
 
 <div class="cards">
-  {#if session.may("service:read")}<Services bind:this={services} />{/if}
-  {#if session.may("lock:read")}<Locks />{/if}
-  {#if session.may("election:read")}<Leaders />{/if}
-  {#if session.may("topic:subscribe")}<Topics />{/if}
+  {#if session.may("service:read")}<Contained><Services bind:this={services} /></Contained>{/if}
+  {#if session.may("lock:read")}<Contained><Locks /></Contained>{/if}
+  {#if session.may("election:read")}<Contained><Leaders /></Contained>{/if}
+  {#if session.may("topic:subscribe")}<Contained><Topics /></Contained>{/if}
 </div>
 
 {#if seesCluster}<Charts title="Cluster traffic" drawings={TRAFFIC} />{/if}

@@ -62,7 +62,7 @@
 <Detail domain="services" {name}>
   {#snippet summary()}
     {#if instances.value}
-      <ServiceHealth service={{ statuses, instances: all.length, loss: lossOf("services", name) }} />
+      <ServiceHealth service={{ service: name, statuses, instances: all.length, loss: lossOf("services", name) }} />
     {/if}
   {/snippet}
   {#snippet actions()}

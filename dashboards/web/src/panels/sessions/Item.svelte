@@ -8,7 +8,7 @@
   import { partsOf } from "../../lib/keynames";
   import { cluster } from "../../state/cluster.svelte";
   import { panelOf } from "../../state/panels";
-  import { href, place } from "../../state/place.svelte";
+  import { href, hrefIn, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ask } from "../../ui/ask";
@@ -65,8 +65,7 @@
 
   function linkTo(name: string): Link {
     const [domain = "", namespace, ...parts] = name.split("/");
-    const isLinked = panelOf(domain) && namespace === place.namespace;
-    return { name, path: isLinked ? href(domain, [parts.join("/")]) : undefined };
+    return { name, path: panelOf(domain) && namespace ? hrefIn(namespace, href(domain, [parts.join("/")])) : undefined };
   }
 
   function close(info: SessionInfo): void {

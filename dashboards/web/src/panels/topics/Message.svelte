@@ -4,6 +4,7 @@
   import { abridged, bytesOf } from "../../lib/bytes";
   import { count, size } from "../../lib/format";
   import { dialog } from "../../state/dialog.svelte";
+  import { href, place } from "../../state/place.svelte";
   import { clock } from "../../state/times.svelte";
   import WholeMessage from "../../ui/WholeMessage.svelte";
 
@@ -12,10 +13,15 @@
   const SHOWN_BYTES = 900;
   const payload = $derived(bytesOf(message, "payload"));
   const length = $derived(payload.length);
+  const address = $derived(href("topics", [message.topic], new URLSearchParams({ from: String(message.sequence) })));
 </script>
 
 <li data-sequence={message.sequence}>
-  <span class="mono dim">#{count(message.sequence)}</span>
+  {#if place.isPast}
+    <span class="mono dim">#{count(message.sequence)}</span>
+  {:else}
+    <a class="mono dim" href={address} title="Link to this message" onclick={() => scrollTo(0, 0)}>#{count(message.sequence)}</a>
+  {/if}
   <time class="mono dim">{clock(message.timestamp_ms)}</time>
   <span class="content">
     <span class="name verbatim">{abridged(payload, SHOWN_BYTES)}</span>
@@ -31,7 +37,7 @@
 <style>
   li {
     display: grid;
-    grid-template-columns: 80px max-content minmax(0, 1fr);
+    grid-template-columns: minmax(80px, max-content) max-content minmax(0, 1fr);
     gap: 8px;
     padding: 4px 0;
     font-size: 13px;
