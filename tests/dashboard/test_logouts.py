@@ -76,8 +76,9 @@ def test_a_logout_empties_every_tab(browser: Browser, server: CoordinatorProcess
             expect(login_form(tab)).to_be_visible()
             assert text not in tab.page.content()
             expect(tab.page.locator("textarea")).to_have_count(0)
+        log_in(second, "ana", "of ana")
         for tab, text in ((second, SECRET), (third, "reading")):
-            log_in(tab, "ana", "of ana")
+            expect(tab.page.locator("nav .who")).to_contain_text("ana")
             expect(tab.content.get_by_role("alert").first).to_be_visible()
             assert text not in tab.page.content()
 
