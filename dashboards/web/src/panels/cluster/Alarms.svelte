@@ -13,7 +13,9 @@
     NOSPACE: "The storage quota is exhausted or a disk is full. Writes are rejected until space is freed.",
     CORRUPT: "The members' data differs. Compare the members before you clear this alarm.",
   };
-  const alarms = read("alarms.list", undefined, { key: () => cluster.own?.alarms, everyMs: 3_000 });
+  /** Derived as text, so that a sample with the same alarms does not restart the request. */
+  const reported = $derived(JSON.stringify(cluster.own?.alarms));
+  const alarms = read("alarms.list", undefined, { key: () => reported, everyMs: 3_000 });
   const may = $derived(session.mayChange("cluster:admin"));
 
   function clear({ member, alarm }: Alarm): void {

@@ -15,9 +15,10 @@
   import Loaded from "../../ui/Loaded.svelte";
   import Add from "./Add.svelte";
 
+  /** Reload when the term or the number of members changes, and not with every sample. */
+  const generation = $derived(`${cluster.sample?.term} ${cluster.sample?.members.length}`);
   const members = read("cluster.members", undefined, {
-    // Reload when the term or the number of members changes.
-    key: () => [cluster.sample?.term, cluster.sample?.members.length],
+    key: () => generation,
     everyMs: 3_000,
   });
   const system = $derived(cluster.sample ? logSystem(cluster.sample) : "");
