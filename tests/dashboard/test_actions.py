@@ -15,6 +15,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, running_cluster
 from tests.dashboard import scenes
 from tests.dashboard.actions import ACTIONS, LOGINS, MAIN, Action
+from tests.dashboard.authorized import enter, leader_of, root_in_shop, shop
 from tests.dashboard.browser import ROOT, WEB, Tab, tab_of
 from tests.dashboard.scenes import PASSWORD, Scene
 from tests.dashboard.steps import log_in
@@ -180,3 +181,40 @@ def test_a_drain_spares_a_replacement(browser: Browser, shared: ClusterProcess) 
             services.register_permanent(trial.scene.name, instance="one", address="10.0.0.9")
             tab.shows("10.0.0.9")
             trial.is_refused()
+
+
+FAILOVER = [
+    name
+    for name, action in MAIN.items()
+    if action.page.startswith(("services", "locks", "elections", "topics"))
+]
+
+
+@pytest.fixture(scope="module")
+def team() -> Iterator[ClusterProcess]:
+    with shop() as cluster:
+        yield cluster
+
+
+@pytest.mark.process
+@pytest.mark.nightly
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("name", FAILOVER)
+def test_an_action_survives_a_failover(browser: Browser, team: ClusterProcess, name: str) -> None:
+    """A team's operator confirms just after the leader, which serves the page, has been killed."""
+    action = MAIN[name]
+    with ExitStack() as cleanup:
+        leader = leader_of(team)
+        tab = cleanup.enter_context(tab_of(browser, leader.url))
+        client = cleanup.enter_context(root_in_shop(team))
+        enter(tab, "operator")
+        trial = Trial(tab, action, Scene(team, client, cleanup))
+        tab.is_complete()
+        trial.open()
+        trial.fill()
+        leader.kill()
+        cleanup.callback(leader.start, 120)
+        trial.confirmation.click()
+        expect(tab.fact("outcome")).not_to_be_empty()
+        expect(tab.fact("member")).not_to_have_text(leader.name)
+        assert trial.state() == action.after

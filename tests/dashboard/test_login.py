@@ -190,7 +190,7 @@ def test_a_viewer_sees_the_keys_that_are_allowed(tab: Tab) -> None:
     tab.page.goto(f"{tab.url}/#/keys")
     log_in(tab, "viewer", VIEWER_PASSWORD)
     tab.is_live()
-    tab.content.get_by_role("link", name="config/…").click()
+    tab.content.get_by_role("button", name="config/").click()
     tab.lacks("hidden")
     tab.content.get_by_role("link", name="limit").click()
     expect(tab.fact("value")).to_have_text("100")

@@ -12,10 +12,10 @@ from playwright.sync_api import Browser, Locator, WebSocketRoute, expect
 from coordinator_sdk import TopicFull
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running
+from tests.dashboard.authorized import shop
 from tests.dashboard.browser import Tab, headless_program, tab_of
 from tests.dashboard.scenes import PASSWORD
 from tests.dashboard.steps import first_screen, log_in
-from tests.dashboard.test_actions import guarded_cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
@@ -41,7 +41,7 @@ def login_form(tab: Tab) -> Locator:
 
 def test_the_login_and_the_manual_work_without_a_quorum(browser: Browser) -> None:
     """The page's own member is among the lost ones."""
-    with guarded_cluster(3) as cluster, tab_of(browser, cluster.urls[0]) as tab:
+    with shop(3) as cluster, tab_of(browser, cluster.urls[0]) as tab:
         first, second, survivor = cluster.members
         tab.page.goto(tab.url)
         log_in(tab, "root", PASSWORD)
@@ -69,7 +69,7 @@ def test_the_login_and_the_manual_work_without_a_quorum(browser: Browser) -> Non
 def test_all_tabs_follow_a_login_and_a_new_password(browser: Browser) -> None:
     """Only a browser that did not change the password has to log in again, and is told why."""
     with (
-        guarded_cluster(1) as cluster,
+        shop(1) as cluster,
         tab_of(browser, cluster.urls[0]) as tab,
         tab_of(browser, cluster.urls[0]) as elsewhere,
     ):
