@@ -184,7 +184,8 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     if (code === "permission_denied") {
       mayWatch = false;
       if (!isLoading) reloadSoon();
-    } else if (code !== "connection_lost") reloadSoon();
+    } else if (cluster.leaderlessMs) reloadAfter(POLL_MS); // Another watch would fail at once.
+    else if (code !== "connection_lost") reloadSoon();
   }
 
   function watch(): void {

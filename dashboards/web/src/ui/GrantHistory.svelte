@@ -22,7 +22,9 @@
 
   const STEP = 20;
   let limit = $state(STEP);
-  const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000, follows: () => holders });
+  /** Derived, so that a reloaded object of the same name does not restart the request. */
+  const subject = $derived(name);
+  const history = read("cluster.grants", () => ({ domain, name: subject, limit }), { everyMs: 5_000, follows: () => holders });
 
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {
