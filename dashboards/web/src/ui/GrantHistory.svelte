@@ -22,9 +22,10 @@
 
   const STEP = 20;
   let limit = $state(STEP);
-  /** Derived, so that a reloaded object of the same name does not restart the request. */
+  // These are derived, so that the request is not restarted whenever the page reloads the same object.
+  const kind = $derived(domain);
   const subject = $derived(name);
-  const history = read("cluster.grants", () => ({ domain, name: subject, limit }), { everyMs: 5_000, follows: () => holders });
+  const history = read("cluster.grants", () => ({ domain: kind, name: subject, limit }), { everyMs: 5_000, follows: () => holders });
 
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {
