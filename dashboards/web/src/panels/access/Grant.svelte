@@ -4,7 +4,7 @@
   import { requireEffect } from "../../state/change.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
-  import { ACCESS, rangeOf, RIGHTS } from "./rights";
+  import { ACCESS, rangeOf, RIGHTS } from "../../lib/rights";
 
   let { role, done, close }: { role: string; done: () => void; close: () => void } = $props();
   const uid = $props.id();

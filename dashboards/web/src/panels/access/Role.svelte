@@ -12,7 +12,7 @@
   import type { Column } from "../../ui/table";
   import Table from "../../ui/Table.svelte";
   import Grant from "./Grant.svelte";
-  import { ACCESS, rangeOf } from "./rights";
+  import { ACCESS, rangeOf } from "../../lib/rights";
 
   let { name }: { name: string } = $props();
 

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { KeyPermission } from "coordinator-sdk/protocol";
 
-  import { rangeOf } from "../access/rights";
+  import { rangeOf } from "../../lib/rights";
 
   let { rights }: { rights: KeyPermission[] } = $props();
 

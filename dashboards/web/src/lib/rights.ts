@@ -2,7 +2,7 @@
 
 import { ACTIONS, type KeyPermissionParams } from "coordinator-sdk/protocol";
 
-import { base64Of, bytesOf, fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "../../lib/bytes";
+import { base64Of, bytesOf, fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "./bytes";
 
 export const ACCESS = { read: "read", write: "write", readwrite: "read and write" };
 
