@@ -2359,6 +2359,14 @@ export interface ServiceListResult {
   next: string;
 }
 
+export interface ServiceOwner {
+  namespace?: string;
+  service: string;
+  shards?: string;
+  key?: string;
+  leader?: string;
+}
+
 export interface ServiceRegister {
   namespace?: string;
   service: string;
@@ -2993,7 +3001,10 @@ export interface WatchProgress {
   revision: number;
 }
 
-export type WhoAmI = Record<string, never>;
+export interface WhoAmI {
+  serializable?: boolean;
+  max_staleness_ms?: number;
+}
 
 /** The parameters, result and stream items of each operation. */
 export interface Operations {
@@ -3154,6 +3165,7 @@ export interface Operations {
   "services.discover": { params: ServiceDiscover; result: ServiceDiscoverResult; item: never };
   "services.history": { params: ServiceHistory; result: ServiceHistoryResult; item: never };
   "services.list": { params: ServiceList; result: ServiceListResult; item: never };
+  "services.owner": { params: ServiceOwner; result: Instance; item: never };
   "services.register": { params: ServiceRegister; result: ServiceRegisterResult; item: never };
   "services.set_status": { params: ServiceSetStatus; result: ServiceResult; item: never };
   "services.watch": { params: ServiceWatch; result: null; item: ServiceSnapshot | ServiceChange };
@@ -3312,8 +3324,8 @@ export type GrantDomain = (typeof GRANT_DOMAINS)[number];
 
 /** The operations that have each of the common parameters. */
 export const OPERATIONS_WITH = {
-  namespace: ["cluster.blame", "cluster.grants", "cluster.recent_locks", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.drop_all", "consumers.excess", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.replay_all", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.excess", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
+  namespace: ["cluster.blame", "cluster.grants", "cluster.recent_locks", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.connected", "consumers.dead", "consumers.drop", "consumers.drop_all", "consumers.excess", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.replay_all", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.owner", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.delete_rule", "topics.drain", "topics.excess", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.rules", "topics.serve", "topics.set_rule", "topics.signal", "topics.subscribe", "topics.subscribers"],
   page: ["consumers.dead", "consumers.in_flight", "consumers.list", "consumers.positions", "elections.list", "groups.list", "jobs.list", "latches.list", "leases.list", "limits.list", "locks.list", "namespaces.list", "quotas.usage", "schedules.list", "semaphores.list", "services.discover", "services.list", "sessions.list", "topics.last", "topics.list", "topics.planned"],
   revision: ["cluster.hash", "consumers.get", "consumers.list", "discovery.get", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.compact", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.list", "topics.rules"],
-  serializable: ["consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read", "topics.rules"],
+  serializable: ["auth.whoami", "consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read", "topics.rules"],
 };
