@@ -38,7 +38,8 @@ HINTS_MAX: Final = 8
 
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 _decode = msgspec.json.Decoder().decode
-_has_long_number = re.compile(rb"[:,\[]-?\d{16}").search
+_has_long_number = re.compile(rb"[:,\[]-?(?:9\d{15}|\d{17})").search
+"""Finds every number beyond `SAFE_INTEGER_MAX`, but not the 16 digits of an ordinary revision."""
 _has_surrogate = re.compile(r"[\ud800-\udfff]").search
 
 

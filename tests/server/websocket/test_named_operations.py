@@ -23,6 +23,7 @@ from coordinator_sdk.protocol.frames import Header
 from coordinator_sdk.protocol.kv import CompactResult, Credit
 from coordinator_sdk.protocol.requests import answer_of
 from tests.support.member import Running, running
+from tests.support.steps import steps_of
 from tools import typescript_types
 from tools.manual.websocket_page import write_websocket
 
@@ -186,6 +187,14 @@ async def test_no_number_is_too_large_for_javascript(codec: NamedCodec) -> None:
         result, error = map(json.loads, codec.messages(HEADER, items))
         assert result["result"] == {"revision": sent}
         assert error["error"]["details"] == {"limits": [sent]}
+
+
+async def test_a_revision_of_16_digits_costs_no_second_conversion(codec):
+    def cost(revision):
+        return steps_of(lambda: codec.encode_result(1, 2, CompactResult(revision)))
+
+    cost(1)
+    assert cost(1_800_000_000_000_000) == cost(1) < cost(10**16)
 
 
 @pytest.mark.medium
