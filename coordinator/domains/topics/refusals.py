@@ -37,11 +37,15 @@ def note_of(
     if not isinstance(error, (NoSpace, TopicFull)) or "prefix" in details:
         return None
     if isinstance(command, TopicPublish):
-        topic = command.topic
+        namespace, topic = command.namespace, command.topic
     elif isinstance(command, TopicPublishMany):
-        topic = command.messages[details.get("index", 0)].topic
-    elif command.publishes:
-        topic = details.get("topic", command.publishes[0].topic)
-    else:
-        return None
-    return Refused(command.namespace, topic, details.get("group", ""), isinstance(error, NoSpace))
+        namespace, topic = command.namespace, command.messages[details.get("index", 0)].topic
+    else:  # An acknowledgement may publish to any namespace.
+        for publish in command.publishes:
+            namespace, topic = publish.namespace, publish.topic
+            is_in_namespace = details.get("namespace", namespace) == namespace
+            if is_in_namespace and details.get("topic", topic) == topic:
+                break
+        else:
+            return None
+    return Refused(namespace, topic, details.get("group", ""), isinstance(error, NoSpace))

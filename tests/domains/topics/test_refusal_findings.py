@@ -116,3 +116,16 @@ async def test_a_refusal_for_another_reason_is_not_reported(member: Monitored) -
         await member.call(TopicPublish(NS, "orders", b"", expected_sequence=7))
     await member.wait(7)
     assert await refused(member) == []
+
+
+async def test_an_acknowledgment_names_the_namespace_of_the_full_topic(member: Monitored) -> None:
+    await member.call(ConsumerGroupSet("other", "forwarding", "inbox"))
+    await member.call(TopicPublish("other", "inbox", b""))
+    session = await member.session()
+    token = (await member.call(MessageTake("other", "forwarding", session, 1, begin=1))).token
+    publishes = [TopicPublish("other", "bystander", b""), *[ORDER] * 4]
+    complete = MessageComplete("other", "forwarding", session, token, 0, publishes=publishes)
+    await fill(member, [BY_COUNT, GROUP], complete)
+    await member.wait(6)
+    found = [(each.namespace, each.name) for each in await member.findings() if each.kind == KIND]
+    assert found == [(NS, "orders")]
