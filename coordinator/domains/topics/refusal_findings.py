@@ -78,28 +78,39 @@ class RefusedPublishers:
                 return False
         return refusal.circumstances == self._circumstances(note)
 
+    def _may_name_group(self, note: Refused) -> bool:
+        """Return whether all readers of the topic, who see the finding, may read the group too."""
+        group = groups.group_record(NowView(self._node.keyspace), note.namespace, note.group)
+        is_of_topic = group is not None and groups.patterns_of(group) == [note.topic]
+        return is_of_topic or not self._node.machine.auth.enabled
+
     def find(self, now_ms: int) -> Iterator[ClusterFinding]:
         """Return a finding for each of them that has not recovered."""
         for namespace, topics in list(self._latest.items()):
             for topic, refusal in list(topics.items()):
                 age_ms = now_ms - refusal.time_ms
                 if age_ms < CURRENT_MS or (age_ms < RECENT_MS and self._is_stuck(refusal)):
-                    yield _finding(refusal.note, age_ms)
+                    yield _finding(refusal.note, age_ms, self._may_name_group(refusal.note))
                 else:
                     del topics[topic]
             if not topics:
                 del self._latest[namespace]
 
 
-def _finding(note: Refused, age_ms: int) -> ClusterFinding:
+def _finding(note: Refused, age_ms: int, names_group: bool) -> ClusterFinding:
     namespace = note.namespace
     if note.group:
         room = "their share of a quota" if note.is_quota else "the topic"
-        cause = f"the unhandled messages of consumer group {note.group!r} fill {room}"
+        group = f"consumer group {note.group!r}" if names_group else "a consumer group"
+        cause = f"the unhandled messages of {group} fill {room}"
         limit = "the quota" if note.is_quota else "the topic's limits"
         advice = f"Start or repair its consumers, raise {limit}, or remove an obsolete group"
-        command = coordctl("consumer show", namespace, note.group)
-        advice += f". Show its backlog: {command}"
+        if names_group:
+            command = coordctl("consumer show", namespace, note.group)
+            advice += f". Show its backlog: {command}"
+        else:
+            command = coordctl("consumer ls", namespace).rstrip()
+            advice += f". List the groups: {command}"
     else:
         cause, command = "a quota is used up", coordctl("namespace show", "default", namespace)
         advice = f"Delete data that is no longer needed, or raise the quota. Review it: {command}"

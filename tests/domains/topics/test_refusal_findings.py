@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator_sdk.errors import NoSpace, SequenceDiffers, TopicFull
+from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupSet,
     MessageComplete,
@@ -129,3 +130,24 @@ async def test_an_acknowledgment_names_the_namespace_of_the_full_topic(member: M
     await member.wait(6)
     found = [(each.namespace, each.name) for each in await member.findings() if each.kind == KIND]
     assert found == [(NS, "orders")]
+
+
+@pytest.mark.parametrize(("pattern", "is_readable"), [("orders", True), (">", False)])
+async def test_a_reader_of_the_topic_learns_only_of_a_group_that_it_may_read(
+    member: Monitored, pattern: str, is_readable: bool
+) -> None:
+    for request in (
+        auth.UserAdd("reader", password_hash="hash"),
+        auth.RoleAdd("reader"),
+        auth.UserGrantRole("reader", "reader"),
+        auth.RoleGrant("reader", domain=auth.DomainPermission("topic:subscribe", NS, "orders")),
+    ):
+        await member.node.execute(request)
+    await member.call(auth.AuthInit("correct horse battery staple"))
+    member.user = "root"
+    await fill(member, [BY_COUNT, ConsumerGroupSet(NS, "billing", pattern)])
+    await member.wait(20)
+    (finding,) = [each for each in await member.findings("reader") if each.kind == KIND]
+    (event,) = await member.events(KIND, "reader")
+    assert ("billing" in repr(finding), "billing" in repr(event)) == (is_readable, is_readable)
+    assert ("backlog_filling", "billing") in await member.found()
