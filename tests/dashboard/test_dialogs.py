@@ -90,6 +90,23 @@ def test_a_group_says_what_it_keeps_and_what_it_has_missed(tab: Tab, client: Cli
     expect(tab.content.locator("td[data-label='Next message']")).to_have_text("13")
 
 
+def test_a_group_says_that_its_replayed_letters_go_with_it(tab: Tab, client: Client) -> None:
+    """Their topic no longer has them, so they are neither dead letters nor stored messages."""
+    client.consumers.set("replayed", pattern="replayed")
+    publish(client, "replayed", 3)
+    with httpx.Client(base_url=f"{tab.url}/v1") as http:
+        session = http.post("/sessions", json={"ttl_ms": 600_000}).json()["session"]
+        take = {"session": session, "limit": 3, "begin": 3}
+        token = http.post("/consumers/replayed/take", json=take).json()["token"]
+        back = [{"number": number, "is_dead": True} for number in range(3)]
+        settle = {"session": session, "token": token, "back": back}
+        http.post("/consumers/replayed/settle", json=settle).raise_for_status()
+        http.post("/consumers/replayed/dead/replay-all", json={}).raise_for_status()
+    client.topics.create("replayed", max_messages=1)
+    tab.open("consumers", "replayed")
+    expect(dialog_of(tab, "Delete…")).to_contain_text("3 messages awaiting retry")
+
+
 @pytest.mark.parametrize("cause", ["host", pytest.param("own process", marks=nightly)])
 def test_a_return_to_service_names_what_remains(
     tab: Tab, client: Client, member: ClusterProcess, cause: str

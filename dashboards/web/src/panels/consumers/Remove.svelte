@@ -14,7 +14,7 @@
   const target = $derived({ namespace: group.namespace, name: group.name });
   const excess = read("consumers.excess", () => target, { everyMs: POLL_MS });
   const current = read("consumers.get", () => target, { everyMs: POLL_MS });
-  const { dead, hold } = $derived(current.value ?? group);
+  const { dead, waiting, hold } = $derived(current.value ?? group);
 
   async function act(client: Confirmed): Promise<string> {
     await client.call("consumers.remove", { ...target, if_created_ms: group.created_ms });
@@ -27,5 +27,11 @@
     This deletes the group, its positions and {plural(dead, "dead letter")}. Its consumers will
     receive an error. {#if hold}Retention and quotas can then delete the messages that it has not processed.{/if}
   </p>
+  {#if waiting}
+    <p class="warn">
+      The group also has {plural(waiting, "message")} awaiting retry. A replayed dead letter that its topic no longer retains
+      will be lost permanently.
+    </p>
+  {/if}
   {#if hold}<Excess of={excess} />{/if}
 </Confirm>
