@@ -15,14 +15,17 @@ from pathlib import Path
 import pytest
 
 from coordinator.cli import coordctl
+from coordinator.cli.domains.run_reports import STARTING, Reports
 from coordinator.cli.domains.service import probe_of
 from coordinator.cli.errors import CommandError
+from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.probes import Grpc, Http, Https, Tcp
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from coordinator_sdk.web import coordinated
+from coordinator_sdk.web import ServedPort, coordinated
+from coordinator_sdk.web._run_channel import SOCKET_VARIABLE
 from tests.support.ctl import Ctl
-from tests.support.waiting import block_until
+from tests.support.waiting import block_until, until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -344,3 +347,15 @@ def test_an_application_in_another_namespace_than_its_registration_is_refused(
     done = ctl.run(*words, "--", "env", "COORDINATOR_NAMESPACE=staging", *application)
     assert done.returncode == 1
     assert "registers named in 'default', but its client uses 'staging'" in done.stderr
+
+
+async def test_the_report_of_a_process_that_has_already_failed_counts(
+    server: CoordinatorProcess,
+) -> None:
+    """Its server may keep the port open, and start one failing worker after another."""
+    served = ServedPort(AsyncClient(server.url), "web", 1)
+    async with Reports(served, "web", {}, lambda: None) as reports:
+        with socket.socket(socket.AF_UNIX) as worker:
+            worker.connect(reports.environment[SOCKET_VARIABLE])
+            worker.sendall(b'{"service": "web", "options": {}}\n')
+        await until(lambda: served._failures == {"application": STARTING}, deadline=10)

@@ -56,7 +56,6 @@ class Reports:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reports[writer] = None
-        self._send_status()
         try:
             while (line := await reader.readline()).endswith(b"\n"):
                 report = _decode(line)
@@ -64,6 +63,7 @@ class Reports:
                     self._reports[writer] = report
                     self._describe(report.options)
                     self._update_health()
+                    self._send_status()
         except ConnectionError:
             pass  # The process has died.
         except (ValueError, msgspec.DecodeError) as error:
@@ -75,8 +75,9 @@ class Reports:
 
     def _send_status(self) -> None:
         """Tell the processes whether to hand their parts over."""
-        for writer in self._reports:
-            if not writer.is_closing():
+        for writer, report in self._reports.items():
+            # Writing to a process that has ended discards a report that has not been read yet.
+            if report is not None and not writer.is_closing():
                 writer.write(f"{self._instances.status_of(self._served.registration)}\n".encode())
 
     def _update_health(self) -> None:
