@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 UNOWNED: Final = "parts_unowned"
 VANISHED: Final = "owners_vanished"
 NAMED_MAX: Final = 10
-PARTS_PER_UNIT: Final = 50
+PARTS_PER_UNIT: Final = 10
 
 
 class PartScan(VanishingScan):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.api.monitoring.object_scan import UNITS_PER_STEP
 from coordinator.cli.cluster.doctor import _reported
 from coordinator_sdk.protocol.groups import GroupJoin, GroupRemove
 from coordinator_sdk.protocol.kv import LeaseKeepAlive
@@ -63,3 +64,10 @@ async def test_only_the_crash_of_the_last_owner_is_reported(member: Monitored) -
     await join(member, "crashed", 1, range(1))
     await member.wait(10)
     assert await member.found() == []
+
+
+async def test_a_step_of_the_scan_reads_few_parts(member: Monitored) -> None:
+    await join(member, "rooms", 10_000, range(0))
+    [scan] = [each for each in member.monitor._scans if each.domain == "groups"]
+    steps = sum(1 for _ in scan.examine(NS, "rooms")) / UNITS_PER_STEP
+    assert 10_000 / steps < 1000
