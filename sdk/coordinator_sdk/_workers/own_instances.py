@@ -8,13 +8,32 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 from ..protocol._owners import entries_of
+from ..protocol.services import CRITICAL, DRAINING, MAINTENANCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
+
+    from ..protocol.services import Instance
+
+HOST_DRAINING: Final = "host draining"
+"""The status of an instance whose host must release everything, even without a successor."""
+
+
+def status_for_parts(instance: Instance) -> str:
+    """Return an instance's status; a process's own maintenance counts only as a failed check.
+
+    A loop may use it to stay out of traffic while it loads its parts, or until it has some.
+    """
+    sources = instance.sources
+    if sources is not None and sources.host:
+        return HOST_DRAINING
+    if sources is None or sources.process != MAINTENANCE:
+        return instance.status
+    return sources.operator if sources.operator in (DRAINING, MAINTENANCE) else CRITICAL
 
 
 @dataclass

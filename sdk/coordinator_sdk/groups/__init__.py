@@ -192,7 +192,8 @@ class Groups(WorkerPart, Grants[GroupInfo]):
         joins, leaves or is lost, a few parts move. Stop working on a part that is missing from a
         set before you ask for the next set, because that is when the part is released to its new
         owner. So a part never has two owners. The parts of a lost process become free when its
-        session ends. The set is empty while the client's instances are draining or in maintenance.
+        session ends. A process hands its parts over to the others while the client's instances are
+        draining, or an operator has put them into maintenance.
 
         Args:
             name: Name of the share. Each part is a lock, named ``shards/0``, ``shards/1`` and so

@@ -68,6 +68,13 @@ class Part(Lock, Serving):
         return SHARDS + self._member.name, self._member._parts, self.number
 
 
+class _ShardMember(ShareMember):
+    """A participant that owns parts only while it gets traffic."""
+
+    def _must_hand_over(self) -> bool:
+        return self._instances.are_all((*WITHDRAWN, CRITICAL))
+
+
 class ShardWorker:
     """Takes part in a group, and runs a function for each part that its rank is assigned."""
 
@@ -75,8 +82,7 @@ class ShardWorker:
         self._groups, self._ttl, self._work = groups, ttl, work
         self._link = groups._link
         self._change = asyncio.Event()
-        unfit = (*WITHDRAWN, CRITICAL)
-        self._member = ShareMember(groups, name, parts, ttl, self._change.set, unfit)
+        self._member = _ShardMember(groups, name, parts, ttl, self._change.set)
         self._assigned: dict[int, asyncio.Task[None]] = {}
         self._running: set[asyncio.Task[None]] = set()
         """The tasks of all parts, including those that are stopping."""

@@ -13,6 +13,7 @@ from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, note_failure
 from .._connection.losses import LossEvent, is_handled
 from .._grants.grants import may_ask_again
+from .._workers.own_instances import HOST_DRAINING
 from ..errors import CoordinatorError
 from ..locks import Lock
 from ..protocol.groups import part_owner
@@ -21,7 +22,7 @@ from ..protocol.tickets import _TICKET_WITH_PARTS
 from ._participant import GroupMember
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable
 
     from .._base.arguments import Duration
     from .._parts.listing import Grants
@@ -31,7 +32,7 @@ __all__ = ["OwnParts", "Share"]
 
 RETRY_SECONDS = 0.5
 """Pause before retrying after a transient error."""
-WITHDRAWN = (DRAINING, MAINTENANCE)
+WITHDRAWN = (DRAINING, MAINTENANCE, HOST_DRAINING)
 """The statuses in which an instance hands its parts over."""
 
 _log = logging.getLogger("coordinator_sdk")
@@ -82,8 +83,8 @@ class OwnParts(dict[int, Lock]):
 class ShareMember(GroupMember):
     """The participant behind a share or a shard worker.
 
-    It stays out of its group while all of the client's instances have an ``unfit`` status, and
-    calls ``on_change`` after every update of either.
+    It stays out of its group while the client's instances are withdrawn, and calls ``on_change``
+    after every update of either.
     """
 
     _ticket_prefix = _TICKET_WITH_PARTS
@@ -95,17 +96,21 @@ class ShareMember(GroupMember):
         parts: int,
         ttl: Duration,
         on_change: Callable[[], None],
-        unfit: Collection[str] = WITHDRAWN,
     ) -> None:
         super().__init__(groups, name, None, ttl, None, None)
-        self._parts, self._on_change, self._unfit = parts, on_change, unfit
+        self._parts, self._on_change = parts, on_change
         self._instances = self._link.workers.instances
         self._is_joining = self._has_left = False
 
+    def _must_hand_over(self) -> bool:
+        instances = self._instances
+        if self.held and self._group_state.members == 1:  # No other process would do the work.
+            return instances.are_all([HOST_DRAINING])
+        return instances.is_leaving or instances.are_all(WITHDRAWN)
+
     @property
     def _is_wanted(self) -> bool:
-        instances = self._instances
-        return not (self._has_left or instances.is_leaving or instances.are_all(self._unfit))
+        return not (self._has_left or self._must_hand_over())
 
     @property
     def is_settled(self) -> bool:

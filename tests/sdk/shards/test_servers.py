@@ -112,14 +112,20 @@ async def test_the_example_counts(start: Start, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", [UVICORN, UNDER_COORDCTL + UVICORN], ids=["alone", "coordctl"])
-async def test_a_loop_releases_its_parts_when_the_drain_begins(
+async def test_a_loop_hands_its_parts_over_when_the_drain_begins(
     start: Start, client: Client, command: str
 ) -> None:
     process = start(command, "loop:app")
     await holding(client, 32)
     await poll(lambda: client.services.discover("counters"))
-    process.terminate()
-    await holding(client, 0)
+    async with client.groups.share("counters", 32) as successor:
+        async for parts in successor:
+            if len(parts) == 16:
+                break
+        process.terminate()
+        async for parts in successor:
+            if len(parts) == 32:
+                break
     assert process.poll() is None
 
 

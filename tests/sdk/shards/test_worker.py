@@ -69,23 +69,57 @@ async def test_a_removed_instance_owns_no_parts(world: World) -> None:
     await sizes(owners, 0, 4)
 
 
-@pytest.mark.parametrize("status", ["draining", "maintenance"])
-async def test_a_share_follows_the_status_of_its_instance(world: World, status: str) -> None:
-    first, second = await world.owner(), await world.owner(4)
-
+def start_loop(world: World, owner: Owner) -> None:
     async def loop() -> None:
-        async with first.client.groups.share(world.name, 4) as share:
-            async for first.parts in share:
-                await first.parts.changed.wait()
+        async with owner.client.groups.share(world.name, 4) as share:
+            async for owner.parts in share:
+                await owner.parts.changed.wait()
 
     looping = asyncio.create_task(loop())
-    await sizes([first, second], 2, 2)
-    await first.registration.set_status(status)
+    world.stack.push_async_callback(asyncio.wait, [looping])
+    world.stack.callback(looping.cancel)
+
+
+async def change_status(world: World, owner: Owner, status: str, by: str) -> None:
+    """Set a status, and wait until the owner has heard of it."""
+    instances, registration = owner.client._link.workers.instances, owner.registration
+    await until(lambda: instances.status_of(registration))
+    before = instances.status_of(registration)
+    if by == "itself":
+        await registration.set_status(status)
+    else:
+        await world.client.services.set_status(world.name, registration.instance, status)
+    await until(lambda: instances.status_of(registration) != before)
+
+
+@pytest.mark.parametrize(
+    ("status", "by"),
+    [("draining", "itself"), ("draining", "an operator"), ("maintenance", "an operator")],
+)
+async def test_a_share_hands_over_once_it_has_a_successor(
+    world: World, status: str, by: str
+) -> None:
+    first = await world.owner()
+    start_loop(world, first)
+    await until(lambda: len(first.parts) == 4 and not first.parts.changed.is_set())
+    parts = first.parts
+    await change_status(world, first, status, by)
+    assert not parts.changed.is_set()
+    second = await world.owner(4)
     await sizes([first, second], 0, 4)
-    await first.registration.passing()
+    await change_status(world, first, "passing", by)
     await sizes([first, second], 2, 2)
-    looping.cancel()
-    await asyncio.wait([looping])
+
+
+async def test_a_share_keeps_its_parts_in_its_own_maintenance(world: World) -> None:
+    """A loop may stay out of traffic while it loads its parts, or until it has some."""
+    first, second = await world.owner(), await world.owner(4)
+    start_loop(world, first)
+    await sizes([first, second], 2, 2)
+    await until(lambda: not first.parts.changed.is_set())
+    parts = first.parts
+    await change_status(world, first, "maintenance", "itself")
+    assert not parts.changed.is_set()
 
 
 @pytest.mark.parametrize("ending", ["raises", "returns"])
