@@ -10,10 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.cancel_scopes import cancel_scope
 from .._base.targets import MISDIRECTED, header_of
+from .._workers.slot import Slot
 from ..errors import InvalidRequest, Misdirected, NotHeld
 from ..protocol._owners import Target, part_number
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
 from .handover import Replaceable
+from .steps import steps_under
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -49,6 +51,7 @@ class Serving(Replaceable):
         if self._gate is not None:
             raise InvalidRequest(f"{self._full_name} is being served already: call serve() once")
         self._gate = gate = Gate(self)
+        self._slot = gate.slot  # The holder may release without waiting for this call.
         ends = [asyncio.ensure_future(each.wait()) for each in (self.asked_to_leave, gate.aborted)]
         try:
             gate.open()
@@ -87,11 +90,13 @@ class Gate:
     Attributes:
         grant: That grant.
         aborted: Set once it has ended, or its function has.
+        slot: Counts each request as a thread, so that a release is delayed until all have ended.
     """
 
     def __init__(self, grant: Serving) -> None:
         self.grant = grant
         self.aborted = asyncio.Event()
+        self.slot = Slot(lambda _: None, None, None)
         self._instances = grant._link.workers.instances
         self._requests: set[Body | ThreadBody] = set()
         self._on_idle: list[Callable[[], object]] = []
@@ -108,6 +113,8 @@ class Gate:
         if gate is None or not gate.grant.held:
             raise _refusal(target)
         gate._requests.add(request)
+        gate.slot.hold()
+        gate.slot.threads += 1
         return gate
 
     def leave(self, request: Body | ThreadBody, error: BaseException | None) -> None:
@@ -119,6 +126,8 @@ class Gate:
         """
         is_cancelled = request.end()
         self._requests.discard(request)
+        self.slot.threads -= 1
+        self.slot.release()
         while self._on_idle and not self._requests:
             self._on_idle.pop(0)()
         if is_cancelled and isinstance(error, INTERRUPTIONS):
@@ -135,6 +144,7 @@ class Gate:
         """Admit no more requests."""
         claim, _, number = self.grant._place
         self._instances.withdraw(claim, number, self)
+        self.slot.end()
 
     def abort(self) -> None:
         """Admit no more requests, and cancel those that run."""
@@ -165,7 +175,8 @@ async def admitted(link: ClusterConnection, target: Target) -> AsyncIterator[Any
     request = Body(task)
     gate = Gate.admit(link, target, request)
     try:
-        yield gate.grant
+        with steps_under(gate.grant._ticket):
+            yield gate.grant
     except BaseException as error:
         gate.leave(request, error)
         raise
