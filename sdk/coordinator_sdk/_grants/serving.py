@@ -78,6 +78,10 @@ class Serving(Replaceable):
             self._gate.close()
             self._gate.when_idle(callback)
 
+    def _cancel_function(self, task: asyncio.Task[Any]) -> None:
+        """Stop the function that a campaign runs under it."""
+        task.cancel()
+
     def _stop_following(self, session: Session) -> None:
         super()._stop_following(session)
         if self._gate is not None:

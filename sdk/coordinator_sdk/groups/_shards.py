@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.work import call_in_thread
 from .._connection.calls import log_crash
+from .._connection.losses import is_handled
 from .._grants.campaigns import RESTART_SECONDS, RESTART_SECONDS_MAX, Campaign, ask_thread_to_stop
+from .._grants.cancel_on_loss import Body
 from .._grants.grants import HELD
 from .._grants.serving import Serving
 from .._parts.backoff import doubling
@@ -66,6 +68,14 @@ class Part(Lock, Serving):
     @property
     def _place(self) -> tuple[str, int, int]:
         return SHARDS + self._member.name, self._member._parts, self.number
+
+    def _cancel_function(self, task: asyncio.Task[Any]) -> None:
+        """Cancel it only once, because a lost session both stops it and is a loss."""
+        if isinstance(self._body, Body):
+            if is_handled(self.lost):
+                return
+            self._body.is_cleaning_up = True
+        task.cancel()
 
 
 class _ShardMember(ShareMember):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -56,3 +57,27 @@ async def test_a_term_lasts_until_the_cleanup_has_ended(
     assert has_cleaned.is_set() != is_stuck
     async with Client(member.url) as client:
         assert len(await client.elections.list()) == is_stuck
+
+
+async def test_a_loss_cancels_a_leader_that_is_already_stopping(member: Running) -> None:
+    terms, is_cancelled_again = asyncio.Queue(), asyncio.Event()
+
+    async def lead(term) -> None:
+        terms.put_nowait(term)
+        with contextlib.suppress(asyncio.CancelledError):  # As a library's timeout can.
+            await asyncio.Event().wait()
+        try:
+            await term.lost.wait()
+        except asyncio.CancelledError:
+            is_cancelled_again.set()
+            raise
+
+    app = web.coordinated(
+        service="a", port=1, drain=0.01, leader_only=[lead], client=lambda: Client(member.url)
+    )
+    async with app(), Client(member.url) as operator:
+        term = await terms.get()
+        await app.client._link.workers.run_first_stage()
+        await operator.sessions.end(term.session.id)
+        await term.lost.wait()
+    assert is_cancelled_again.is_set()
