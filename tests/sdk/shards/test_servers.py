@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -15,6 +16,7 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
+from coordinator_sdk.web import ServedPort
 from tests.docs.blocks import blocks
 from tests.shape.source import ROOT
 from tests.support.ctl import Ctl, environment
@@ -157,3 +159,17 @@ async def test_an_owner_that_calls_could_not_reach_is_refused(
     start(command)
     message = f"the application is stopping: serve() {error}"
     await until(lambda: message in (tmp_path / "log").read_text(), interval=0.1)
+
+
+async def test_the_programs_own_metadata_is_no_announcement(server: CoordinatorProcess) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        workers = []
+        for _ in range(2):
+            client = await stack.enter_async_context(Client(server.url))
+            served = ServedPort(client, "web", port, metadata={"shards:count": "4"})
+            workers.append(await stack.enter_async_context(served))
+            await until(lambda: workers[-1].registration)
+        first = workers[0].registration
+        await until(lambda: first.state == "standby" and first._listed)
+        assert not workers[0]._has_unreachable_parts(first)
