@@ -13,7 +13,7 @@ from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, note_failure
 from .._connection.losses import LossEvent, is_handled
 from .._grants.grants import may_ask_again
-from .._workers.own_instances import HOST_DRAINING
+from .._workers.own_instances import HOST_DRAINING, OwnInstances
 from ..errors import CoordinatorError
 from ..locks import Lock
 from ..protocol.groups import part_owner
@@ -99,7 +99,7 @@ class ShareMember(GroupMember):
     ) -> None:
         super().__init__(groups, name, None, ttl, None, None)
         self._parts, self._on_change = parts, on_change
-        self._instances = self._link.workers.instances
+        self._instances: OwnInstances = self._link.workers.instances
         self._is_joining = self._has_left = False
 
     def _must_hand_over(self) -> bool:
