@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.work import call_in_thread
 from .._connection.calls import log_crash
+from .._connection.losses import is_handled
 from .._grants.campaigns import RESTART_SECONDS, RESTART_SECONDS_MAX, Campaign, ask_thread_to_stop
+from .._grants.cancel_on_loss import Body
 from .._grants.grants import HELD
 from .._grants.serving import Serving
 from .._parts.backoff import doubling
@@ -67,6 +69,21 @@ class Part(Lock, Serving):
     def _place(self) -> tuple[str, int, int]:
         return SHARDS + self._member.name, self._member._parts, self.number
 
+    def _cancel_function(self, task: asyncio.Task[Any]) -> None:
+        """Cancel it only once, because a lost session both stops it and is a loss."""
+        if isinstance(self._body, Body):
+            if is_handled(self.lost):
+                return
+            self._body.is_cleaning_up = True
+        task.cancel()
+
+
+class _ShardMember(ShareMember):
+    """A participant that owns parts only while it gets traffic."""
+
+    def _must_hand_over(self) -> bool:
+        return self._instances.are_all((*WITHDRAWN, CRITICAL))
+
 
 class ShardWorker:
     """Takes part in a group, and runs a function for each part that its rank is assigned."""
@@ -75,8 +92,7 @@ class ShardWorker:
         self._groups, self._ttl, self._work = groups, ttl, work
         self._link = groups._link
         self._change = asyncio.Event()
-        unfit = (*WITHDRAWN, CRITICAL)
-        self._member = ShareMember(groups, name, parts, ttl, self._change.set, unfit)
+        self._member = _ShardMember(groups, name, parts, ttl, self._change.set)
         self._assigned: dict[int, asyncio.Task[None]] = {}
         self._running: set[asyncio.Task[None]] = set()
         """The tasks of all parts, including those that are stopping."""
