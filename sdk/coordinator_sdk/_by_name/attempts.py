@@ -136,8 +136,9 @@ class Attempts:
     def _choose(self) -> Pick | None:
         if self._target is None:
             return self._picker._pick_if_known(self._tried)
-        if self._tried:
-            self._check_timeout()
+        if self._tried and self._is_late():
+            # Connecting to a dead host takes the whole timeout, so its successor still gets a try.
+            return self._picker._pick_owner(self._target, self._tried)
         avoided = [id for id, until in self._avoided_until.items() if until > now()]
         return self._picker._pick_owner(self._target, avoided)
 
@@ -150,10 +151,13 @@ class Attempts:
             waited = now() - (self._waiting_since or 0) + PICK_AGAIN_SECONDS
             self._avoided_until[instance] = now() + min(waited, SAME_OWNER_SECONDS_MAX)
 
-    def _check_timeout(self) -> None:
+    def _is_late(self) -> bool:
         if self._waiting_since is None:
             self._waiting_since = now()
-        if self._timeout is not None and now() - self._waiting_since >= self._timeout:
+        return self._timeout is not None and now() - self._waiting_since >= self._timeout
+
+    def _check_timeout(self) -> None:
+        if self._is_late():
             self.has_timed_out = True
             if self._target is not None:
                 raise self._picker._no_owner_error(self._target, self._tried)

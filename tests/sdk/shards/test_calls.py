@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -17,6 +18,7 @@ from coordinator_sdk import (
     Leadership,
     NoInstance,
     Part,
+    Registration,
     part_of,
     sync,
     to_leader,
@@ -159,6 +161,48 @@ async def test_a_call_waits_within_its_timeout_until_the_part_is_served(
     assert isinstance(raised.value, httpx.ConnectTimeout | requests.ConnectTimeout)
     is_loaded.set()
     assert (await waiting).json() == owner.port
+
+
+async def announce(world: World, port: int, bitmap: int) -> Registration:
+    """Register an instance that lists some of two parts, whatever listens on its port."""
+    metadata = entries_of(f"shards:{world.name}", 2, bitmap)
+    services = world.client.services
+    return await services.register(world.name, address="127.0.0.1", port=port, metadata=metadata)
+
+
+async def test_a_call_goes_on_to_the_successor_of_a_dead_host(world: World, post: Post) -> None:
+    # A full backlog drops connection attempts, as a dead host does.
+    dead = world.stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
+    world.stack.enter_context(socket.create_connection(dead.getsockname()))
+    successor = await world.owner(2)
+    await poll(lambda: is_announced(world), interval=0.01)
+    await announce(world, dead.getsockname()[1], 0b11)  # The latest announcement is tried first.
+    response = await post("/keys/k", to_owner(world.name, "k"), timeout=2)
+    assert response.json() == successor.port
+
+
+async def is_announced(world: World) -> bool:
+    [instance] = await world.client.services.discover(world.name)
+    return instance.metadata == entries_of(f"shards:{world.name}", 2, 0b11)
+
+
+async def test_an_error_names_workers_that_share_a_port(world: World) -> None:
+    worker = await world.owner()
+    worker.client.groups._shards.add(world.name)
+    await worker.registration.deregister()
+    for bitmap in (0b01, 0b10):
+        await announce(world, worker.port, bitmap)
+    http = await world.http(timeout=2)
+    with pytest.raises(NoInstance, match="run one worker on each port"):
+        await http.post("/keys/k", headers=to_owner(world.name, "k"))
+
+
+async def test_an_error_names_the_status_that_keeps_instances_from_owning(world: World) -> None:
+    owner = await world.owner()
+    await owner.registration.set_status("maintenance")
+    async with world.client.cache(services=[world.name]) as cache:
+        with pytest.raises(NoInstance, match="maintenance"):
+            cache.picker(world.name).pick(to=to_owner(world.name, "k"))
 
 
 async def test_calls_need_no_cluster(world: World, server: Any) -> None:
