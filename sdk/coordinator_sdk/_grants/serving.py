@@ -43,9 +43,11 @@ class Serving(Replaceable):
         Raises:
             SessionLost: It was lost.
             NotHeld: It is not held.
-            InvalidRequest: It is being served already.
+            InvalidRequest: It is being served already, or only ``coordctl run`` registers this
+                process.
         """
         self.check()
+        self._link.workers.instances.check_can_announce()
         if self._gate is not None:
             raise InvalidRequest(f"{self._full_name} is being served already: call serve() once")
         self._gate = gate = Gate(self)
@@ -73,6 +75,7 @@ class Serving(Replaceable):
             callback()
         else:
             self._gate.close()
+            self._gate.limit_to_grace()
             self._gate.when_idle(callback)
 
     def _stop_following(self, session: Session) -> None:
@@ -115,7 +118,8 @@ class Gate:
 
         Raises:
             SessionLost: It was cancelled because the grant was lost.
-            NotHeld: It was cancelled because the function failed, or was refused something else.
+            NotHeld: It was cancelled because the function failed or the grace period ended, or was
+                refused something else.
         """
         is_cancelled = request.end()
         self._requests.discard(request)
@@ -123,7 +127,8 @@ class Gate:
             self._on_idle.pop(0)()
         if is_cancelled and isinstance(error, INTERRUPTIONS):
             self.grant.check()
-            raise NotHeld(f"the function of {self.grant._full_name} has ended") from error
+            ended = f"the function of {self.grant._full_name} has ended"
+            raise NotHeld(ended if self.aborted.is_set() else self._overdue) from error
         if isinstance(error, Misdirected):  # The caller must not take it for "nothing was done".
             raise NotHeld(f"after the request had begun, {error.message}") from error
 
@@ -142,6 +147,21 @@ class Gate:
         self.aborted.set()
         for request in self._requests:
             request.cancel(f"{self.grant._full_name} is no longer served")
+
+    def limit_to_grace(self) -> None:
+        """Cancel the requests that outlast the grace period, because nobody serves meanwhile."""
+        workers = self.grant._link.workers
+
+        def cancel() -> None:
+            if not workers.is_draining:  # A shutdown has a grace period of its own.
+                for request in self._requests:
+                    request.cancel(self._overdue)
+
+        self.when_idle(asyncio.get_running_loop().call_later(workers.grace, cancel).cancel)
+
+    @property
+    def _overdue(self) -> str:
+        return f"{self.grant._full_name} is moving, and a request has outlasted the grace period"
 
     def when_idle(self, callback: Callable[[], object]) -> None:
         """Call a function once no request is running."""

@@ -6,15 +6,24 @@ instances announce the parts and terms that accept requests. All of it runs in t
 
 from __future__ import annotations
 
+import os
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
+from ..errors import InvalidRequest
 from ..protocol._owners import entries_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
+
+SERVICE_VARIABLE: Final = "COORD_SERVICE"
+"""Names the service that the parent process, ``coordctl run``, registers for this one."""
+UNDER_PARENT: Final = (
+    "serve() needs the application to register itself, so that it can announce what it serves: "
+    "start its server without coordctl, and with one worker"
+)
 
 
 @dataclass
@@ -68,6 +77,11 @@ class OwnInstances:
         """Return whether there are instances, and each has one of these statuses."""
         listed = [status for status in self._statuses.values() if status]
         return bool(listed) and all(status in statuses for status in listed)
+
+    def check_can_announce(self) -> None:
+        """Raise `InvalidRequest` if the only registration is that of the parent process."""
+        if os.environ.get(SERVICE_VARIABLE) and not self.on_claims:
+            raise InvalidRequest(UNDER_PARENT)
 
     def serve(self, name: str, parts: int, number: int, grant: object) -> None:
         """Begin to accept requests for a part."""

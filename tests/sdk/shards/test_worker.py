@@ -19,6 +19,7 @@ from coordinator_sdk import (
     sync,
 )
 from coordinator_sdk.groups._shards import BATCH
+from coordinator_sdk.web import SERVICE_VARIABLE
 from tests.sdk.shards.world import Owner, World
 from tests.support.waiting import poll, until
 
@@ -117,6 +118,50 @@ async def test_a_part_and_its_function_outlast_a_running_request(world: World) -
         await owner.client.kv.put(world.name, "written", guard=part)
         assert (len(owner.parts), successor.starts) == (1, 0)
     await sizes([owner, successor], 0, 1)
+
+
+async def test_a_request_that_outlasts_the_grace_period_is_cancelled(world: World) -> None:
+    owner = await world.owner(1, grace=0.1)
+    await sizes([owner], 1)
+
+    async def endless_request() -> None:
+        async with owner.client.groups.part(world.name, "key") as part:
+            try:
+                await owner.registration.drain()
+                await asyncio.Event().wait()
+            finally:
+                await owner.client.kv.put(world.name, "cleaned up", guard=part)
+
+    with pytest.raises(NotHeld, match="grace period"):
+        await asyncio.wait_for(endless_request(), 30)
+    successor = await world.owner(1)
+    await sizes([owner, successor], 0, 1)
+
+
+async def test_closing_gives_a_request_its_own_grace_period(world: World) -> None:
+    owner = await world.owner(1, grace=0)
+    await sizes([owner], 1)
+    await world.owner(1)
+    async with owner.client.groups.part(world.name, "key") as part:
+        closing = asyncio.create_task(owner.client.close(grace=60))
+        await poll(lambda: has_waiter(world), interval=0.01)
+        await owner.client.kv.put(world.name, "written", guard=part)
+    await closing
+
+
+async def test_serving_is_refused_if_only_coordctl_registers_the_process(
+    world: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setenv(SERVICE_VARIABLE, world.name)
+    client = await world.connect()
+    client.groups.shards(world.name, 1)(Part.serve)
+    await until(lambda: "serve() needs the application to register itself" in caplog.text)
+    await client.services.register(world.name)
+
+    async def is_announced() -> bool:
+        return bool((await client.services.discover(world.name))[0].metadata)
+
+    await poll(is_announced)
 
 
 async def has_waiter(world: World) -> bool:

@@ -47,8 +47,8 @@ class World:
     stack: contextlib.AsyncExitStack
     client: Client = field(init=False)
 
-    async def connect(self) -> Client:
-        return await self.stack.enter_async_context(Client(self.url, connect_timeout=60))
+    async def connect(self, **options: Any) -> Client:
+        return await self.stack.enter_async_context(Client(self.url, connect_timeout=60, **options))
 
     async def listen(self, app: Any) -> int:
         listener = self.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
@@ -65,10 +65,13 @@ class World:
         return listener.getsockname()[1]
 
     async def owner(
-        self, parts: int = 0, function: Callable[[Part], Awaitable[None]] | None = None
+        self,
+        parts: int = 0,
+        function: Callable[[Part], Awaitable[None]] | None = None,
+        **options: Any,
     ) -> Owner:
         """Start an instance; with ``parts``, it declares the shards."""
-        client, app = await self.connect(), FastAPI()
+        client, app = await self.connect(**options), FastAPI()
 
         @app.post("/keys/{key:path}")
         async def handle(key: str, request: Request) -> int:
