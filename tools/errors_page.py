@@ -1,4 +1,4 @@
-"""Writes docs/errors.md from the exception tree: `python -m tools.errors_page --write`."""
+"""Writes docs/reference/errors.md from the exceptions: `python -m tools.errors_page --write`."""
 
 import inspect
 import sys
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from coordinator_sdk.errors import ClientError, CoordinatorError
 
-PAGE = "docs/errors.md"
+PAGE = "docs/reference/errors.md"
 
 TEMPLATE = """\
 # Errors

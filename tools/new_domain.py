@@ -50,10 +50,10 @@ GLOSSARY = """\
 
 """
 
-COMMANDS = "| `widget` | `ls`, `show`, `put`, `rm` | [Widgets](widgets.md) |\n"
+COMMANDS = "| `widget` | `ls`, `show`, `put`, `rm` | [Widgets](../extras/widgets.md) |\n"
 
 PERMISSIONS = """\
-| [Widgets](widgets.md) | Store and remove widgets | `widget:write` |
+| [Widgets](../extras/widgets.md) | Store and remove widgets | `widget:write` |
 | | Read and list widgets | `widget:read` |
 """
 
@@ -115,9 +115,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     "tests/simulation/README.md": (
         (r"^\| [a-z ]+ \| \d+ \| \d+ \|\n", "| remove another widget | 1 | 1 |\n"),
     ),
-    "docs/README.md": (
-        (r"\[schedules\]\(reference/schedules.md\)", ", [widgets](reference/widgets.md)"),
-    ),
+    "docs/extras/README.md": ((r"\[schedules\]\(schedules.md\)", ", [widgets](widgets.md)"),),
     "docs/glossary.md": ((r"^(?=## Services and topics)", GLOSSARY),),
     "docs/reference/coordctl.md": ((r"^(?=\| `session` )", COMMANDS),),
     "docs/reference/permissions.md": ((r"^(?=\| \[Cluster bootstrap\])", PERMISSIONS),),

@@ -187,7 +187,7 @@ def _refuse_script(fields: Fields) -> None:
         if fields.take(name, object, None):
             raise unsupported(
                 f"script checks (the field {name!r}): give the service a TTL check, and report "
-                "the script's result to it, as shown in docs/howto/agent.md#script-checks"
+                "the script's result to it, as shown in docs/extras/agent.md#script-checks"
             )
 
 

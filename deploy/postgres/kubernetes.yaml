@@ -125,7 +125,7 @@ spec:
             requests:
               # Set no CPU limit below one core: a member needs bursts to recover from an outage.
               cpu: 250m
-              # This fits the engine's default quota of 256 MiB; see docs/howto/sizing.md.
+              # This fits the engine's default quota of 256 MiB; see docs/operating/sizing.md.
               memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false

@@ -217,7 +217,7 @@ def test_a_replaced_agent_keeps_its_registration(member, tmp_path):
 
 @pytest.mark.own_authentication
 async def test_the_role_in_the_manual_is_enough(member, tmp_path, monkeypatch):
-    page = (Path(__file__).parents[2] / "docs/howto/agent.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/extras/agent.md").read_text()
     paragraph = next(text for text in page.split("\n\n") if "`session:open`" in text)
     member.start()
     async with Client(member.url) as client:

@@ -1,6 +1,6 @@
 """``python -m tests.bench.low_rates``: what a cluster costs while it has little to do.
 
-The figures go into docs/howto/sizing.md.
+The figures go into docs/operating/sizing.md.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.bench.measure import machine_facts
 from tests.bench.report import ROOT, replaced
 from tests.bench.server import Cluster
 
-PAGE = ROOT / "docs/howto/sizing.md"
+PAGE = ROOT / "docs/operating/sizing.md"
 BEGIN = "<!-- low rates: written by `python -m tests.bench.low_rates` -->"
 END = "<!-- end of low rates -->"
 RATES = (0, 1, 100)

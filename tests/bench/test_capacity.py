@@ -40,7 +40,7 @@ def test_the_manifests_fit_the_quota_of_a_new_cluster() -> None:
     members = workload("kubernetes/coordinator.yaml")
     (member,) = members["template"]["spec"]["containers"]
     command = rf"configmap {member['envFrom'][0]['configMapRef']['name']} --from-literal=(.+)=(.+)"
-    variables = re.findall(command, (ROOT / "docs/howto/deploy.md").read_text())
+    variables = re.findall(command, (ROOT / "docs/operating/containers.md").read_text())
     quota = resolve({}, dict(variables)).quota_backend_bytes
     data, backups = (requested(one["spec"], "storage") for one in members["volumeClaimTemplates"])
     assert requested(member, "memory") >= MEMORY.at(quota)

@@ -101,7 +101,7 @@ async def name_server(
     """
     path = program(repository)
     port = free_port()
-    text = blocks(repository / "docs/howto/dns.md")["Corefile"]
+    text = blocks(repository / "docs/extras/dns.md")["Corefile"]
     for old, new in (
         (":1053", f":{port}"),
         (":2379", f":{member.port}{more}"),

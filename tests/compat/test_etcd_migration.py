@@ -70,7 +70,7 @@ async def copied(grpc: Grpc, key: bytes) -> None:
 async def test_a_mirror_moves_every_key(tmp_path: Path, repository: Path, source: str) -> None:
     """Existing keys and changes are copied in both directions; leases are not, but keys that expire
     with them are deleted there too, and the destination keeps its earlier keys."""
-    command = printed_command(repository / "docs/howto/etcd.md", source)
+    command = printed_command(repository / "docs/extras/etcd-migration.md", source)
     put = "/etcdserverpb.KV/Put"
     async with etcd(tmp_path, repository) as port, running(tmp_path / "member") as member:
         await settled(member.port, 1)

@@ -7,14 +7,14 @@ from pathlib import Path
 
 
 class Section:
-    """The text between a heading of a page in docs/howto and the next heading.
+    """The text between a heading of a page in docs/operating and the next heading.
 
     Attributes:
         blocks: The commands of each console block.
     """
 
     def __init__(self, checkout: Path, page: str, heading: str) -> None:
-        whole = (checkout / f"docs/howto/{page}.md").read_text(encoding="utf-8")
+        whole = (checkout / f"docs/operating/{page}.md").read_text(encoding="utf-8")
         self.name = f'"{heading}" in {page}.md'
         self.text = whole.partition(f"# {heading}\n")[2].partition("\n##")[0]
         assert self.text, f"the manual has no section {self.name}"

@@ -32,7 +32,7 @@ class Node:
         pid = (self.folder / "pid").read_text().strip()
         return Path(f"/proc/{pid}/root{Path('/checkout', name)}")
 
-    def section(self, heading: str, page: str = "deploy") -> Section:
+    def section(self, heading: str, page: str = "containers") -> Section:
         """Return a section of the manual in the node's checkout."""
         return Section(self.path("."), page, heading)
 

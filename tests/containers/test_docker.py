@@ -99,7 +99,7 @@ def test_tls(docker: Node) -> None:
 
 def test_the_image_takes_the_flags_of_etcd(docker: Node) -> None:
     """`coordinator-etcd` serves from a new volume at etcd's usual path, and keeps its data."""
-    line = docker.section("coordinator-etcd", "../reference/etcd").command("docker run")
+    line = docker.section("coordinator-etcd", "../extras/etcd").command("docker run")
     start = line.replace("docker run", "docker run --detach --name member")
     docker.run(start)
     docker.wait("coordctl endpoint ready")

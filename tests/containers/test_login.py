@@ -32,12 +32,16 @@ def follow_the_page(node: Node, workload: str) -> None:
 def test_the_postgresql_manifests(kubernetes: Node) -> None:
     """The replicas serve behind their Service, also while the login patch replaces them."""
     kubernetes.start("postgres")
-    sql = kubernetes.section("PostgreSQL", "shared-log").text.split("```")[1].removeprefix("sql")
+    sql = (
+        kubernetes.section("PostgreSQL", "../extras/shared-log")
+        .text.split("```")[1]
+        .removeprefix("sql")
+    )
     kubernetes.path("/tmp/setup.sql").write_text(sql.replace("…", PASSWORD))
     kubernetes.run("runuser --user postgres -- psql --set ON_ERROR_STOP=1 </tmp/setup.sql")
     create_tls_secrets(kubernetes)
     cert_manager = "--filename deploy/kubernetes/certificates.yaml"
-    for line in kubernetes.section("Replicas", "shared-log").block("kubectl apply"):
+    for line in kubernetes.section("Replicas", "../extras/shared-log").block("kubectl apply"):
         kubernetes.type(line.replace("…", PASSWORD).replace(cert_manager, ""))
     key = kubernetes.run(f"{AS_ROOT} api-key create root 2>/dev/null")
     with judged(kubernetes, SERVICE, f"COORDINATOR_API_KEY={key}"):

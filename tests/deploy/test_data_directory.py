@@ -38,7 +38,7 @@ def test_every_recipe_and_deployment_uses_one_directory() -> None:
     assert {(name, path) for name, path in settings if path != DATA} == set()
     assert {name for name, _ in settings} >= {
         *("deploy/Dockerfile", "deploy/systemd/coordinator.service"),
-        *("docs/howto/backups.md", "docs/reference/settings.md"),
+        *("docs/operating/backups.md", "docs/reference/settings.md"),
     }
     mounts = {(name, path) for name, path in found(MOUNT) if "coordinator" in path}
     assert {(name, path) for name, path in mounts if path != VOLUME} == set()

@@ -41,7 +41,7 @@ def member_behind_nginx(
     member = CoordinatorProcess(
         folder / "data", options=options, environment={"COORDINATOR_ADVERTISE_CLIENT_URLS": url}
     )
-    block = blocks(repository / "docs/howto/deploy.md")["coordinator.conf"]
+    block = blocks(repository / "docs/operating/containers.md")["coordinator.conf"]
     replacements = {
         "listen 443": f"listen 127.0.0.1:{port}",
         "server_name db.example;": f"server_name localhost; {directives}",

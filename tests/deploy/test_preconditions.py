@@ -103,7 +103,7 @@ def machines(tmp_path: Path) -> Machines:
 
 
 def recipe(page: str, name: str) -> str:
-    return blocks(ROOT / f"docs/howto/{page}.md")[f"{name}.sh"]
+    return blocks(ROOT / f"docs/operating/{page}.md")[f"{name}.sh"]
 
 
 def test_a_rollback_is_refused_if_any_member_could_not_start(machines: Machines) -> None:

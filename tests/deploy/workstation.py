@@ -94,8 +94,10 @@ class Workstation:
         file.write_text("\n".join(lines))
 
     def recipe(self, page: str, name: str, typed: str = "", *, fails: bool = False) -> str:
-        """Run a block of a how-to page, and return its output."""
-        return self.shell(blocks(ROOT / f"docs/howto/{page}.md")[f"{name}.sh"], typed, fails=fails)
+        """Run a block of a page for operators, and return its output."""
+        return self.shell(
+            blocks(ROOT / f"docs/operating/{page}.md")[f"{name}.sh"], typed, fails=fails
+        )
 
     def shell(self, script: str, typed: str = "", *, fails: bool = False) -> str:
         """Run commands in the checkout and return the output; ``fails`` expects a failure."""

@@ -25,7 +25,7 @@ from tests.support.certificates import Authority
 from tests.support.nodejs import bundle, install_client
 from tests.support.waiting import block_until
 
-GUIDE = ROOT / "docs/howto/browser.md"
+GUIDE = ROOT / "docs/building/browser.md"
 ACCOUNTS = """
 from fastapi import Cookie, HTTPException
 

@@ -35,7 +35,7 @@ def test_declarations_run_with_the_application(
             self.end_headers()
 
     monkeypatch.setenv("COORDINATOR_ENDPOINTS", server.url)
-    text = blocks(repository / "docs/howto/fastapi.md")["orders_app.py"]
+    text = blocks(repository / "docs/building/fastapi.md")["orders_app.py"]
     module = ModuleType("orders_app")
     code = compile(text.replace("8001", str(free_port())), "orders_app", "exec", dont_inherit=True)
     exec(code, vars(module))
@@ -61,7 +61,7 @@ def test_a_worker_waits_for_the_cluster(
 ) -> None:
     """It starts while the coordinator is down, and works once that is back."""
     name = "patient_worker.py"
-    (tmp_path / name).write_text(blocks(repository / "docs/reference/client.md")[name])
+    (tmp_path / name).write_text(blocks(repository / "docs/building/client.md")[name])
     environment = {**os.environ, "COORDINATOR_ENDPOINTS": server.url}
     environment["PYTHONPATH"] = str(repository / "sdk")
     server.kill()

@@ -38,7 +38,7 @@ def wait_for(ports: tuple[int, ...], names: set[str]) -> None:
 @pytest.mark.slow
 def test_members_form_a_cluster_by_their_addresses(repository: Path, tmp_path: Path) -> None:
     """Members that are given all addresses form a cluster."""
-    block = blocks(repository / "docs/howto/cluster.md")["static.sh"]
+    block = blocks(repository / "docs/operating/cluster.md")["static.sh"]
     ports = (12379, 22379, 32379)
     with started(block, tmp_path, ports):
         wait_for(ports, {"a", "b", "c"})
@@ -47,7 +47,7 @@ def test_members_form_a_cluster_by_their_addresses(repository: Path, tmp_path: P
 @pytest.mark.slow
 def test_an_added_member_takes_part(repository: Path, tmp_path: Path) -> None:
     """A member that is added as printed serves a running application once the others are gone."""
-    shell = blocks(repository / "docs/howto/cluster.md")
+    shell = blocks(repository / "docs/operating/cluster.md")
     pause = f"until [ -e connected ]; do sleep 0.2; done; export COORDCTL_USER='root:{PASSWORD}'"
     ports = (12379, 22379, 32379, 24379)
     first, added = "http://127.0.0.1:12379", "http://127.0.0.1:24379"
@@ -72,7 +72,7 @@ def test_members_form_a_cluster_by_a_token(repository: Path, tmp_path: Path) -> 
     """Members that meet at a token of a running coordinator form a cluster."""
     if shutil.which("curl") is None:
         pytest.skip("curl is not installed")
-    block = blocks(repository / "docs/reference/cluster-bootstrap.md")["discovery.sh"]
+    block = blocks(repository / "docs/extras/cluster-bootstrap.md")["discovery.sh"]
     with running() as server:
         block = block.replace("http://127.0.0.1:2379", server.url)
         ports = (12479, 22479, 32479)

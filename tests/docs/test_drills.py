@@ -36,7 +36,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.nightly, pytest
 
 @pytest.fixture
 def page(repository: Path) -> Path:
-    return repository / "docs/howto/drills.md"
+    return repository / "docs/operating/drills.md"
 
 
 def typed(page: Path, folder: Path, *names: str, before: str = "", after: str = SERVES) -> str:

@@ -24,13 +24,13 @@ PAGES = (
     "guide/elections",
     "guide/topics",
     "glossary",
-    "reference/client",
-    "reference/processes",
-    "reference/services",
-    "reference/locks",
-    "reference/elections",
-    "reference/topics",
-    "reference/consumers",
+    "building/client",
+    "building/processes",
+    "building/services",
+    "building/locks",
+    "building/elections",
+    "building/topics",
+    "building/consumers",
 )
 EXAMPLE = re.compile(r"^```python\n(.*?)^```\n(?:\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 
@@ -66,7 +66,7 @@ async def test_the_examples_run_and_print_what_the_page_shows(
 
 async def test_the_batch_loop_survives_the_loss_of_its_messages(repository):
     """The consumer's session expires where the example inserts its batch into a database."""
-    examples = EXAMPLE.findall((repository / "docs/reference/consumers.md").read_text("utf-8"))
+    examples = EXAMPLE.findall((repository / "docs/building/consumers.md").read_text("utf-8"))
     [source] = [source for source, _ in examples if "batch.append" in source]
     with embedded() as server:
         async with Client(server.url) as client:

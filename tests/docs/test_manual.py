@@ -23,7 +23,7 @@ from coordinator_sdk import sync
 from coordinator_sdk.testing import running
 from tests.dashboard.browser import headless, tab_of
 from tests.support.waiting import block_until
-from tools.manual.navigation import CONTENTS, listed_pages, navigation
+from tools.manual.navigation import listed_pages, navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import public_names, write_sdk
 
@@ -44,23 +44,24 @@ def places(entries: object) -> Iterator[str]:
 
 @pytest.mark.medium
 def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
-    """Each page appears in the navigation once, and the table of contents lists every guide."""
+    """Each page appears in the navigation once, and an index lists every guide."""
     pages = write_pages(tmp_path)
-    assert "# Locks" in (tmp_path / "docs/reference/locks.md").read_text(encoding="utf-8")
+    assert "# Locks" in (tmp_path / "docs/building/locks.md").read_text(encoding="utf-8")
     entries = navigation(pages, {})
     assert sorted(places(entries)) == sorted(map(str, pages))
     guides = {page for page in pages if page.parts[0] == "docs" and page.parent.name != "adr"}
-    assert guides.difference(*listed_pages().values()) == {CONTENTS}
+    assert guides.difference(*listed_pages().values()) == set()
 
 
 def test_the_navigation_keeps_the_groups_of_the_contents() -> None:
     """A group includes its continuation lines, and the generated pages that have its title."""
     sections = ChainMap(*navigation([], {"Server": [Path("generated.md")]}))
-    groups = ChainMap(*sections["Reference"])
+    _, *lists = sections["Reference"]
+    groups = ChainMap(*lists, *sections["Build"])
     core = ("services", "locks", "elections", "topics")
     guide = ["docs/getting-started.md", "docs/concepts.md", *(f"docs/guide/{n}.md" for n in core)]
-    assert list(places(sections["User guide"])) == guide
-    assert {f"docs/reference/{name}.md" for name in core} <= set(groups["Main features"])
+    assert list(places(sections["Guide"])) == guide
+    assert {f"docs/building/{name}.md" for name in core} <= set(groups["Features"])
     assert "docs/reference/sdk.md" in groups["Python SDK"]
     assert {"docs/reference/settings.md", "generated.md"} <= set(groups["Server"])
     assert "sdk/typescript/README.md" in groups["Interfaces"]
@@ -74,8 +75,8 @@ def test_the_site_assumes_no_checkout_and_no_address(tmp_path: Path) -> None:
     assert not re.search(r"make (run|test)|\.venv", home)
     assert "](docs/reference/sdk.md)" in home
     for name in ("services", "locks", "elections", "topics"):
-        page = (tmp_path / f"docs/reference/{name}.md").read_text(encoding="utf-8")
-        assert f"](sdk.md#{name})" in page
+        page = (tmp_path / f"docs/building/{name}.md").read_text(encoding="utf-8")
+        assert f"](../reference/sdk.md#{name})" in page
 
 
 @pytest.mark.slow

@@ -90,7 +90,7 @@ def shop(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Shop]:
     """The shop after the page's first command, in a namespace of its own."""
-    for name, program in blocks(repository / "docs/howto/sqlalchemy.md").items():
+    for name, program in blocks(repository / "docs/extras/sqlalchemy.md").items():
         (tmp_path / name).write_text(program)
     with ExitStack() as stack:
         url = f"sqlite:///{tmp_path}/shop.db"

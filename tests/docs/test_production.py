@@ -44,7 +44,7 @@ class TestRecipes:
         assert {key.stat().st_mode & 0o777 for key in keys} == {0o640}
 
     def test_an_application_connects(self, site: Site, repository: Path) -> None:
-        files = blocks(repository / "docs/howto/production.md")
+        files = blocks(repository / "docs/operating/production.md")
         site.recipe("production", "user")
         printed = site.shell(files["environment.sh"] + "python -", files["orders.py"])
         assert "stock updated" in printed
@@ -72,7 +72,7 @@ class TestRecipes:
         block_until("the reason", lambda: "CN=alice is revoked" in str(site.log_ends()))
 
     def test_the_root_password_is_reset(self, site: Site) -> None:
-        site.recipe("authentication", "reset", typed="a new password\n" * 2)
+        site.recipe("security", "reset", typed="a new password\n" * 2)
         with site.client(auth=Password("root", "a new password")) as root:
             assert root.auth.token()
 

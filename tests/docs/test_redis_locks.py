@@ -45,7 +45,7 @@ close_month()
 @pytest.fixture
 def folder(repository: Path, tmp_path: Path) -> Path:
     """Write the guide's files into a folder."""
-    for name, text in blocks(repository / "docs/howto/redis-locks.md").items():
+    for name, text in blocks(repository / "docs/extras/redis-locks.md").items():
         (tmp_path / name).write_text(text)
     return tmp_path
 

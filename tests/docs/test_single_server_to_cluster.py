@@ -15,7 +15,7 @@ from tests.drill.production.machines import open_site
 @pytest.mark.process
 @pytest.mark.timeout(1200)
 def test_a_single_server_grows_into_a_cluster(tmp_path: Path, repository: Path) -> None:
-    page = (repository / "docs/howto/cluster.md").read_text()
+    page = (repository / "docs/operating/cluster.md").read_text()
     steps = page.partition("## Grow from one server to three")[2].partition("\n## ")[0]
     [install] = re.findall(r"```bash\n(.*?)```", steps, re.DOTALL)
     save, enable_authentication, check = re.findall(r"`((?:coordctl|on_member) .+?)`", steps)

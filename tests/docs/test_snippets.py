@@ -79,7 +79,7 @@ def test_a_grpc_channel_survives_the_death_of_an_instance(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The gRPC program is answered by both instances, and then by the one that is left."""
-    files_of(repository / "docs/howto/call-by-name.md", tmp_path)
+    files_of(repository / "docs/building/call-by-name.md", tmp_path)
     first, second = free_port(), free_port()
     with ExitStack() as stack:
 
@@ -109,7 +109,7 @@ def test_a_program_reads_its_local_copy_without_the_cluster(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """While the cluster does not answer, the program reads from disk what it read live before."""
-    files_of(repository / "docs/reference/services.md", tmp_path)
+    files_of(repository / "docs/building/services.md", tmp_path)
     with Client(server.url) as client:
         client.kv.put("config/limit", "5")
         with client.services.register("payments", address="10.0.0.5", ttl=60):
@@ -125,7 +125,7 @@ def test_a_program_follows_its_configuration(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The program starts with its defaults, and prints each change; its own type checks them."""
-    files_of(repository / "docs/reference/config.md", tmp_path)
+    files_of(repository / "docs/extras/config.md", tmp_path)
     with Background(tmp_path, environment, "checkout.py") as program:
         program.until("50 without")
         put = ("-m", "coordinator.cli.coordctl", "config", "put", "checkout")
@@ -138,7 +138,7 @@ def test_the_program_about_semaphores_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The program about semaphores serves a large request, then a small one."""
-    assert files_of(repository / "docs/reference/semaphores.md", tmp_path) == ["semaphore.py"]
+    assert files_of(repository / "docs/extras/semaphores.md", tmp_path) == ["semaphore.py"]
     assert run(tmp_path, environment, "semaphore.py").splitlines() == [
         "large holds 4 of 4 permits (4 in use)",
         "small holds 1 of 4 permits (1 in use)",
@@ -149,7 +149,7 @@ def test_the_program_about_shared_locks_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """Two readers enter while the writer still has the lock, and see what it wrote."""
-    files = files_of(repository / "docs/reference/locks.md", tmp_path)
+    files = files_of(repository / "docs/building/locks.md", tmp_path)
     assert files == ["readers.py", "transfer.py"]
     lines = run(tmp_path, environment, "readers.py").splitlines()
     assert sorted(lines) == ["one reads b'new prices'", "two reads b'new prices'"]
@@ -160,7 +160,7 @@ def test_the_program_about_deadlocks_runs(
 ) -> None:
     """Of two transfers that lock in opposite order one completes, and the other learns why it
     cannot."""
-    assert "transfer.py" in files_of(repository / "docs/reference/locks.md", tmp_path)
+    assert "transfer.py" in files_of(repository / "docs/building/locks.md", tmp_path)
     done, refused = run(tmp_path, environment, "transfer.py").splitlines()
     assert done.endswith(": done")
     assert refused.startswith("waiting for lock ")
@@ -172,7 +172,7 @@ def test_the_programs_about_groups_run(
 ) -> None:
     """Each of four members gets a rank, and all finish; two processes that share parts have half
     each, and the one that stays gets them all."""
-    files = files_of(repository / "docs/reference/groups.md", tmp_path)
+    files = files_of(repository / "docs/extras/groups.md", tmp_path)
     assert files == ["group.py", "shards.py"]
     printed = run(tmp_path, environment, "group.py").splitlines()
     assert sorted(printed) == [f"rank {rank} of 4 is done" for rank in range(4)]
@@ -191,7 +191,7 @@ def test_the_program_about_latches_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The waiter continues when all three are warm."""
-    assert files_of(repository / "docs/reference/latches.md", tmp_path) == ["latch.py"]
+    assert files_of(repository / "docs/extras/latches.md", tmp_path) == ["latch.py"]
     assert run(tmp_path, environment, "latch.py") == "warm: a b c\n"
 
 
@@ -199,7 +199,7 @@ def test_the_program_about_rate_limits_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """A call takes tokens, and returns those it did not use."""
-    assert files_of(repository / "docs/reference/rate-limits.md", tmp_path) == ["budget.py"]
+    assert files_of(repository / "docs/extras/rate-limits.md", tmp_path) == ["budget.py"]
     printed = run(tmp_path, environment, "budget.py")
     assert printed == "used 200 of 1200 tokens\n"
 
@@ -208,7 +208,7 @@ def test_the_program_about_keys_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The program about keys reads the past, compares before it writes, and watches."""
-    assert files_of(repository / "docs/reference/keys.md", tmp_path) == ["keys.py", "follow.py"]
+    assert files_of(repository / "docs/building/keys.md", tmp_path) == ["keys.py", "follow.py"]
     assert run(tmp_path, environment, "keys.py").splitlines() == [
         "was b'red' is b'blue'",
         "changed: True",
@@ -222,7 +222,7 @@ def test_replicas_migrate_once(
 ) -> None:
     """Of three replicas of the service that start together one migrates; all three serve with what
     that returned, and so does one that starts later."""
-    assert "service.py" in files_of(repository / "docs/reference/jobs.md", tmp_path)
+    assert "service.py" in files_of(repository / "docs/extras/jobs.md", tmp_path)
     ports = [free_port() for _ in range(4)]
     with ExitStack() as stack:
 
@@ -246,7 +246,7 @@ def test_a_blocking_migration_is_rejected_with_advice(
 ) -> None:
     """A service that passes a synchronous function as its migration does not start, and says what
     to pass instead."""
-    files_of(repository / "docs/reference/jobs.md", tmp_path)
+    files_of(repository / "docs/extras/jobs.md", tmp_path)
     service = tmp_path / "service.py"
     mistaken = service.read_text().replace(", work, ", ", migrate, ")
     assert "migrate, timeout" in mistaken
@@ -334,7 +334,7 @@ def test_a_synchronous_route_writes_under_its_lock(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The dependency holds the lock while the route runs."""
-    files_of(repository / "docs/howto/fastapi.md", tmp_path)
+    files_of(repository / "docs/building/fastapi.md", tmp_path)
     port = free_port()
     arguments = ("-m", "uvicorn", "restock:app", "--port", str(port))
     with Background(tmp_path, environment, *arguments) as service, Client(server.url) as client:
@@ -349,7 +349,7 @@ def test_the_cron_job_runs_once(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The cron job works on its first start and not on its second."""
-    names = files_of(repository / "docs/reference/jobs.md", tmp_path)
+    names = files_of(repository / "docs/extras/jobs.md", tmp_path)
     assert names == ["service.py", "nightly.py"]
     working, written = run(tmp_path, environment, "nightly.py").splitlines()
     assert working == "writing the report"
@@ -360,7 +360,7 @@ def test_a_waiting_host_takes_over_the_cron_job(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The day's run is not lost if its host is killed after another host has started."""
-    files_of(repository / "docs/reference/jobs.md", tmp_path)
+    files_of(repository / "docs/extras/jobs.md", tmp_path)
     # The server is shared with other tests, so the job needs another name.
     program = (tmp_path / "nightly.py").read_text().replace("nightly-report", "killed-report")
     (tmp_path / "nightly.py").write_text(program)
@@ -378,7 +378,7 @@ def test_the_schedule_runs(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The scheduled program waits, and writes its report when it is asked to run now."""
-    files_of(repository / "docs/reference/schedules.md", tmp_path)
+    files_of(repository / "docs/extras/schedules.md", tmp_path)
     with Background(tmp_path, environment, "scheduled.py") as program:
         program.until("ready")
         with Client(server.url) as client:
@@ -394,7 +394,7 @@ def test_the_service_drains_on_sigterm(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The draining service drains and deregisters on SIGTERM, and exits cleanly."""
-    assert "drain.py" in files_of(repository / "docs/reference/services.md", tmp_path)
+    assert "drain.py" in files_of(repository / "docs/building/services.md", tmp_path)
     with Background(tmp_path, environment, "drain.py") as service:
         service.until("registered")
         assert service.stop() == "draining\nderegistered\n"
@@ -405,7 +405,7 @@ def test_a_leadership_is_handed_over(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The leader that is asked to leave resigns, and the waiting candidate leads."""
-    assert "handover.py" in files_of(repository / "docs/howto/hand-over.md", tmp_path)
+    assert "handover.py" in files_of(repository / "docs/building/hand-over.md", tmp_path)
     assert run(tmp_path, environment, "handover.py").splitlines() == [
         "first leaves: deploy",
         "second leads",
@@ -435,7 +435,7 @@ def test_the_watch_resumes_where_it_stopped(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The watch resumes where it stopped, the last revision included."""
-    assert "follow.py" in files_of(repository / "docs/reference/keys.md", tmp_path)
+    assert "follow.py" in files_of(repository / "docs/building/keys.md", tmp_path)
     printed = run(tmp_path, environment, "follow.py")
     assert re.findall(r"b'[\w/]*'", printed) == [
         *("b'config/colour'", "b'red'"),

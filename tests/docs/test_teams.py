@@ -22,7 +22,7 @@ def test_a_team_is_added_limited_and_removed(
     server: CoordinatorProcess, repository: Path, tmp_path: Path
 ) -> None:
     """The operator's commands run as root, and the programs with the team's API key."""
-    files = blocks(repository / "docs/howto/teams.md")
+    files = blocks(repository / "docs/operating/teams.md")
     for name, text in files.items():
         (tmp_path / name).write_text(text)
     with Client(server.url) as client:

@@ -53,7 +53,7 @@ def test_chat_rooms(
     def heard(user: ClientConnection) -> str:
         return json.loads(user.recv())["text"]
 
-    program = blocks(repository / "docs/howto/browser.md")["chat.py"]
+    program = blocks(repository / "docs/building/browser.md")["chat.py"]
     with (
         serving(program, "uvicorn --fd {}", tmp_path, server.url) as address,
         Client(server.url) as client,
@@ -90,7 +90,7 @@ def test_closed_event_streams_free_their_threads(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, browsers: int
 ) -> None:
     """Four threads serve any number of browsers that come and go on a quiet topic."""
-    program = blocks(repository / "docs/howto/web-frameworks.md")["news.py"]
+    program = blocks(repository / "docs/building/web-frameworks.md")["news.py"]
     with (
         serving(program, "gunicorn --threads 4 -b fd://{}", tmp_path, server.url) as address,
         httpx.Client(base_url=f"http://{address}", timeout=60) as http,

@@ -28,7 +28,7 @@ MALFORMED_EVERY = 100_000
 NAMESPACE_QUOTA = 100 << 20
 CLUSTER_QUOTA = 256 << 20
 RESIDENT_MAX = (256 << 20) + 5.5 * CLUSTER_QUOTA
-"""The memory that docs/howto/sizing.md gives a member with this quota."""
+"""The memory that docs/operating/sizing.md gives a member with this quota."""
 STALL_SECONDS = 180.0
 """Only a group that hangs makes no progress for so long."""
 

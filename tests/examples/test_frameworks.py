@@ -24,7 +24,10 @@ from tests.support.waiting import block_until
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180), pytest.mark.slow]
 
 FRAMEWORKS = ["apscheduler", "celery", "django", "flask", "sqlalchemy", "taskiq"]
-PAGES = {name: "web-frameworks" if name in ("flask", "django") else name for name in FRAMEWORKS}
+PAGES = {name: f"extras/{name}" for name in FRAMEWORKS} | {
+    "django": "building/web-frameworks",
+    "flask": "building/web-frameworks",
+}
 
 SHOP = """
 import signal, time
@@ -127,7 +130,7 @@ def environment(
 def test_the_page_prints_the_example(repository: Path, page: str) -> None:
     """The programs on the page are those in the folders of its examples."""
     folders = [repository / f"examples/with_{name}" for name in PAGES if PAGES[name] == page]
-    for name, program in blocks(repository / f"docs/howto/{page}.md").items():
+    for name, program in blocks(repository / f"docs/{page}.md").items():
         (path,) = (path for folder in folders for path in folder.rglob(name))
         assert path.read_text() == program
 
@@ -245,7 +248,7 @@ def test_django_migrates_once_and_serves(
     """Of replicas that start together one migrates; the workers of a forking server give out each
     number once, and of the commands that cron starts on many hosts each invoice is sent by one."""
     manage = repository / "examples/with_django/manage.py"
-    page = (repository / "docs/howto/web-frameworks.md").read_text()
+    page = (repository / "docs/building/web-frameworks.md").read_text()
     (line,) = re.findall(r"^\$ (python manage.py migrate .*)$", page, re.MULTILINE)
     programs = Path(sys.executable).parent
     migrate = line.replace("manage.py", str(manage))

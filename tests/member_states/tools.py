@@ -150,7 +150,7 @@ def alerts(scene: Scene, state: State) -> None:
             block_until("no alert", lambda: prometheus.firing() <= SPEED)
         block_until(state.alerts, lambda: prometheus.firing() >= expected)
         rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
-    runbooks = (ROOT / "docs/howto/alerts.md").read_text()
+    runbooks = (ROOT / "docs/operating/monitoring.md").read_text()
     for rule in rules:
         if rule["name"] in expected:
             runbook = runbooks.split(f"### {rule['name']}\n")[1].partition("###")[0]

@@ -22,7 +22,7 @@ class Limit(NamedTuple):
 
 
 UNNOTICED_LOSS = {"exclusion", "tokens", "subscribers", "writes"}
-EMPTIED = Limit("reference/locks.md#when-tokens-start-again", UNNOTICED_LOSS)
+EMPTIED = Limit("building/locks.md#when-tokens-start-again", UNNOTICED_LOSS)
 
 
 class Row(NamedTuple):

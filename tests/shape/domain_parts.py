@@ -16,6 +16,6 @@ def parts(name: str) -> list[str]:
         f"sdk/coordinator_sdk/{name}.py",
         f"sdk/coordinator_sdk/protocol/{name}.py",
         f"tests/domains/{name}/",
-        f"docs/reference/{page_name(name)}.md",
+        f"docs/{page_name(name)}.md",
         *([] if name in NOT_LISTED else [f"dashboards/web/src/panels/{name}/panel.ts"]),
     ]

@@ -71,11 +71,11 @@ def test_a_missing_part_is_named(tmp_path: Path) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.touch()
     assert missing(tmp_path, "semaphores") == []
-    (tmp_path / "docs/reference/semaphores.md").unlink()
+    (tmp_path / "docs/extras/semaphores.md").unlink()
     (tmp_path / "tests/domains/semaphores/test_commands.py").unlink()
     assert missing(tmp_path, "semaphores") == [
         "domain semaphores: tests/domains/semaphores/ is missing",
-        "domain semaphores: docs/reference/semaphores.md is missing",
+        "domain semaphores: docs/extras/semaphores.md is missing",
     ]
 
 

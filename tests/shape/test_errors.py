@@ -35,7 +35,7 @@ def test_errors_round_trip_over_the_wire() -> None:
 
 
 def test_the_page_is_in_sync() -> None:
-    """docs/errors.md matches the exception tree (`make fix` writes it)."""
+    """docs/reference/errors.md matches the exception tree (`make fix` writes it)."""
     assert (ROOT / PAGE).read_text(encoding="utf-8") == render()
 
 

@@ -1,8 +1,17 @@
-"""The names of the domains' pages in the reference."""
+"""The domains' pages in the manual."""
 
-_RENAMED = {"limits": "rate-limits", "discovery": "cluster-bootstrap", "publishing": "topics"}
+_PAGES = {
+    "services": "building/services",
+    "locks": "building/locks",
+    "elections": "building/elections",
+    "topics": "building/topics",
+    "publishing": "building/topics",
+    "consumers": "building/consumers",
+    "limits": "extras/rate-limits",
+    "discovery": "extras/cluster-bootstrap",
+}
 
 
 def page_name(domain: str) -> str:
-    """Return the name of a domain's page in ``docs/reference``, without the extension."""
-    return _RENAMED.get(domain, domain)
+    """Return the path of a domain's page in ``docs``, without the extension."""
+    return _PAGES.get(domain, f"extras/{domain}")

@@ -85,7 +85,7 @@ def _answers(responses: Schema, types: dict[str, None]) -> Iterator[str]:
         else:
             codes += re.findall(r"`([a-z_]+)`:", response.get("description", ""))
     if codes:
-        yield f"[Errors](../../errors.md): {', '.join(f'`{code}`' for code in codes)}.\n"
+        yield f"[Errors](../errors.md): {', '.join(f'`{code}`' for code in codes)}.\n"
 
 
 def _types(wanted: Mapping[str, None], document: Schema) -> Iterator[str]:

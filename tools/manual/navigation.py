@@ -1,4 +1,4 @@
-"""The navigation of the site, which follows the manual's table of contents."""
+"""The navigation of the site, which follows the manual's indexes."""
 
 from __future__ import annotations
 
@@ -12,22 +12,29 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 CONTENTS: Final = Path("docs/README.md")
+INDEXES: Final = [
+    Path("docs", part, "README.md") for part in ("reference", "extras", "contributing")
+]
 _ITEM: Final = re.compile(r"^- (?:\*\*(.+?):\*\*)?(.*(?:\n  .*)*)", re.MULTILINE)
 DECISIONS: Final = Path("docs/adr")
 
 
 def listed_pages() -> dict[tuple[str, str], list[Path]]:
-    """Return the pages that the table of contents links to, by section and group.
+    """Return the pages that the table of contents and the other indexes list, by section and group.
 
-    A list item that starts with a bold title is a group. Other pages are in the group ``""``.
+    A heading starts a section, and a list item that starts with a bold title is a group. Other
+    pages are in the group ``""``, and so is an index in the section of its title.
     """
-    text = (ROOT / CONTENTS).read_text(encoding="utf-8")
-    _, *parts = re.split(r"^## (.+)$", text, flags=re.MULTILINE)
-    listed: dict[tuple[str, str], list[Path]] = {}
-    for section, body in zip(parts[::2], parts[1::2], strict=True):
-        for group, item in _ITEM.findall(body):
-            pages = listed.setdefault((section, group), [])
-            pages += [page_of(target.relative_to(ROOT)) for target in linked(item, CONTENTS)]
+    listed: dict[tuple[str, str], list[Path]] = {("Home", ""): [HOME, CONTENTS]}
+    for index in (CONTENTS, *INDEXES):
+        text = (ROOT / index).read_text(encoding="utf-8")
+        _, *parts = re.split(r"^##? (.+)$", text, flags=re.MULTILINE)
+        if index != CONTENTS:
+            listed[parts[0], ""] = [index]
+        for section, body in zip(parts[::2], parts[1::2], strict=True):
+            for group, item in _ITEM.findall(body):
+                pages = listed.setdefault((section, group), [])
+                pages += [page_of(target.relative_to(ROOT)) for target in linked(item, index)]
     return listed
 
 
@@ -35,11 +42,11 @@ def navigation(pages: Iterable[Path], generated: Mapping[str, list[Path]]) -> li
     """Assign every page to a section, and to a group within it.
 
     Args:
-        pages: The pages of the repository. Those that the table of contents does not list, such as
-            the individual decisions, are grouped at the end of its last section.
+        pages: The pages of the repository. Those that no index lists, such as the individual
+            decisions, are grouped at the end of the last section.
         generated: The pages generated from the code, by the title of their group in the reference.
     """
-    listed = {("Home", ""): [HOME, CONTENTS], **listed_pages()}
+    listed = listed_pages()
     last_section, _ = next(reversed(listed))
     for page in sorted(set(pages).difference(*listed.values())):
         group = "Design decisions" if page.parent == DECISIONS else "Other files"

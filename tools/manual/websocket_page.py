@@ -15,7 +15,7 @@ PAGE: Final = FOLDER / "websocket.md"
 INTRODUCTION: Final = """\
 # WebSocket operations
 
-This page is generated from `/asyncapi.json`. [WebSocket protocol](../../protocol.md) describes the
+This page is generated from `/asyncapi.json`. [WebSocket protocol](../protocol.md) describes the
 messages that carry these parameters, results and stream items.
 """
 
@@ -45,7 +45,7 @@ def _operation(name: str, document: Schema, used: dict[str, None]) -> Iterator[s
     yield f"## `{name}`\n"
     yield f"{prose(operation['description'])}\n"
     yield _table(document["components"]["schemas"][params], used)
-    facts = ["This is a [write](../../protocol.md#safe-retries)."] if operation["x-change"] else []
+    facts = ["This is a [write](../protocol.md#safe-retries)."] if operation["x-change"] else []
     for field, label in (("result", "Result"), ("item", "Stream items")):
         if message := messages.get(f"{name}.{field}"):
             schema = message["payload"]["properties"][field]

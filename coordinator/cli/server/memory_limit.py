@@ -25,7 +25,7 @@ def warn_if_too_low(quota_bytes: int, process: Path = Path("/proc/self")) -> Non
     if limits and min(limits) < needed:
         logger.warning(
             "the memory limit is %d MiB, but a full storage quota of %d MiB may need %d MiB; "
-            "raise the limit or lower --quota-backend-bytes (see docs/howto/sizing.md)",
+            "raise the limit or lower --quota-backend-bytes (see docs/operating/sizing.md)",
             min(limits) >> 20,
             quota_bytes >> 20,
             needed >> 20,

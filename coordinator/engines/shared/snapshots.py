@@ -7,7 +7,7 @@ may still be loading.
 etcd keeps a removed snapshot until its history is compacted. There, snapshots are also paced by
 their size, so that a larger state is written less often and does not fill etcd with old copies.
 
-The formula for etcd's quota in docs/howto/shared-log.md adds up three things: the current
+The formula for etcd's quota in docs/extras/shared-log.md adds up three things: the current
 snapshots, the deleted snapshots and log entries that etcd has not yet compacted, and up to 17
 minutes of recent log entries. It allows for etcd keeping its history up to 2.2 times as long as the
 configured retention.

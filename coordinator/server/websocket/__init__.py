@@ -2,7 +2,7 @@
 
 uvicorn hands an upgraded socket to `connection`, which then reads it without ASGI. The other
 modules are the stages of that connection. docs/contributing/admission.md lists their limits, and
-docs/protocol.md describes the messages.
+docs/reference/protocol.md describes the messages.
 
 **Opening.** `handshake` answers the HTTP upgrade, and `greeting` registers or resumes the client,
 whose ID makes retries safe.

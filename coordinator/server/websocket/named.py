@@ -1,7 +1,7 @@
 """The subprotocol ``coordinator.v2.json``, whose messages are JSON objects with named fields.
 
 Parameters, results and stream items are converted as the HTTP API converts them; this module adds
-the envelope. ``docs/protocol.md`` describes it.
+the envelope. ``docs/reference/protocol.md`` describes it.
 """
 
 from __future__ import annotations

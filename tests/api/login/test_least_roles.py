@@ -25,7 +25,7 @@ from tests.support.users import PASSWORD, guarded
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "permissions.md"
-ROW = re.compile(r"^\| (?:\[.+\]\((.+)\.md\S*\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
+ROW = re.compile(r"^\| (?:\[.+\]\(\S*?([\w-]+)\.md\S*\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
 NAME = "own"
 Feature = Callable[[Client, Client], Awaitable[None]]
 FEATURES: dict[tuple[str, str], Feature] = {}
@@ -436,7 +436,8 @@ async def run_with(url: str, run: Feature, actions: list[str]) -> None:
 async def test_every_documented_role_has_a_feature() -> None:
     """The table and the tests name the same tasks, and every domain has some."""
     assert set(documented_roles()) == set(FEATURES)
-    assert {page_name(api.domain.name) for api in apis()} <= {page for page, _ in FEATURES}
+    pages = {Path(page_name(api.domain.name)).name for api in apis()}
+    assert pages <= {page for page, _ in FEATURES}
 
 
 @pytest.mark.parametrize("row", FEATURES, ids=": ".join)

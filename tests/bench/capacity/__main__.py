@@ -1,4 +1,4 @@
-"""``python -m tests.bench.capacity``: measure memory and disk, and write docs/howto/sizing.md."""
+"""``python -m tests.bench.capacity``: measure memory and disk, for docs/operating/sizing.md."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from tests.bench.report import ROOT
 
-PAGE = ROOT / "docs/howto/sizing.md"
+PAGE = ROOT / "docs/operating/sizing.md"
 DETAILS = ROOT / "tests/bench/RESULTS.md"
 RESULTS = Path(__file__).with_name("results.json")
 BASE_STEP_BYTES = 256 << 20

@@ -1,8 +1,8 @@
 """``python -m tests.bench.fleet [PART...] [--check]``: measure fleets of thousands of clients.
 
 Each part writes bench-results/fleet-PART.json. At full size, `consul` also writes its table in
-tests/bench/peers/README.md. `scale` and `failure` write their figures in docs/howto/sizing.md and
-tests/bench/RESULTS.md if they run together.
+tests/bench/peers/README.md. `scale` and `failure` write their figures in docs/operating/sizing.md
+and tests/bench/RESULTS.md if they run together.
 """
 
 from __future__ import annotations

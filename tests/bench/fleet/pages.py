@@ -11,7 +11,7 @@ from tests.bench.fleet.failure import AFTERMATH_SECONDS
 from tests.bench.key_exchange import described
 from tests.bench.report import ROOT, number
 
-SIZING = ROOT / "docs" / "howto" / "sizing.md"
+SIZING = ROOT / "docs/operating/sizing.md"
 BENCHMARKS = ROOT / "tests" / "bench" / "RESULTS.md"
 DETAILS = ROOT / "tests" / "bench" / "peers" / "README.md"
 BUSY_MAX = 0.5

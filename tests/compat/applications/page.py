@@ -1,4 +1,4 @@
-"""The table of applications in docs/reference/etcd-programs.md."""
+"""The table of applications in docs/extras/etcd-programs.md."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 
 from tests.compat.applications.checks import Checks
 
-PAGE = "docs/reference/etcd-programs.md"
+PAGE = "docs/extras/etcd-programs.md"
 BEGIN = "<!-- applications: written by `make compat PAGE=1` -->"
 END = "<!-- end of applications -->"
 

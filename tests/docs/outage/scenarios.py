@@ -34,7 +34,7 @@ def tutorial(site: Site) -> Iterator[None]:
     """The tutorial's service and worker, the patient worker, and the subscriber that resumes."""
     url = site.asgi("orders", "getting-started")
     worker = site.printed("getting-started", "worker.py")
-    billing = site.printed("reference/client", "patient_worker.py")
+    billing = site.printed("building/client", "patient_worker.py")
     audit = site.printed("guide/topics", "audit.py")
     for step in itertools.count():
         site.lists("orders")
@@ -61,10 +61,10 @@ def elections(site: Site) -> Iterator[None]:
 def reference(site: Site) -> Iterator[None]:
     """The programs of the reference pages."""
     site.printed("guide/elections", "scheduler.py")
-    site.printed("reference/groups", "shards.py")
-    site.printed("reference/services", "drain.py")
-    checkout = site.printed("reference/config", "checkout.py")
-    site.printed("reference/schedules", "scheduled.py").prints("ready")
+    site.printed("extras/groups", "shards.py")
+    site.printed("building/services", "drain.py")
+    checkout = site.printed("extras/config", "checkout.py")
+    site.printed("extras/schedules", "scheduled.py").prints("ready")
     for items in itertools.count(70):
         site.sees_writes("jobs/next")
         site.sees_writes("shards/7")
@@ -78,13 +78,13 @@ def reference(site: Site) -> Iterator[None]:
 
 def other_protocols(site: Site) -> Iterator[None]:
     """Shell scripts, a plain WebSocket client, and gRPC."""
-    site.start("bash", site.copy("howto/other-languages", "register.sh"))
-    script = site.start("bash", site.copy("howto/other-languages", "subscribe.sh"))
-    subscriber = site.printed("reference/subscriptions", "subscriber.py")
+    site.start("bash", site.copy("building/other-languages", "register.sh"))
+    script = site.start("bash", site.copy("building/other-languages", "subscribe.sh"))
+    subscriber = site.printed("building/subscriptions", "subscriber.py")
     port = free_port()
-    site.registered("payments", port, site.copy("howto/call-by-name", "payments.py"), str(port))
+    site.registered("payments", port, site.copy("building/call-by-name", "payments.py"), str(port))
     site.lists("payments")
-    caller = site.printed("howto/call-by-name", "follow_balance.py")
+    caller = site.printed("building/call-by-name", "follow_balance.py")
     for step in itertools.count():
         site.lists("orders")
         site.lists("payments")
@@ -98,9 +98,9 @@ def other_protocols(site: Site) -> Iterator[None]:
 
 def fastapi(site: Site) -> Iterator[None]:
     """The applications of the FastAPI guide."""
-    site.asgi("inventory", "howto/fastapi")
-    orders = site.asgi("orders", "howto/fastapi")
-    complete = site.asgi("orders_app", "howto/fastapi")
+    site.asgi("inventory", "building/fastapi")
+    orders = site.asgi("orders", "building/fastapi")
+    complete = site.asgi("orders_app", "building/fastapi")
     while True:
         site.lists("orders", 2)
         site.lists("inventory")
@@ -116,8 +116,8 @@ def fastapi(site: Site) -> Iterator[None]:
 def relay(site: Site) -> Iterator[None]:
     """The browser guide's relay, with a page that reconnects whenever a response ends."""
     (site.folder / "accounts.py").write_text("def current_user():\n    return 'ada'\n")
-    site.copy("howto/browser", "page_user.py")
-    url = f"{site.asgi('relay', 'howto/browser')}/notifications?user=ada"
+    site.copy("building/browser", "page_user.py")
+    url = f"{site.asgi('relay', 'building/browser')}/notifications?user=ada"
     site.programs[0].prints("Uvicorn running")
 
     def received() -> Generator[str, None, None]:

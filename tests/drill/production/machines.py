@@ -63,7 +63,7 @@ class Site(Workstation):
 
     def add_machines(self, *addresses: str) -> None:
         """Boot empty machines, each with a data volume whose syncs take a realistic time."""
-        mount = blocks(ROOT / "docs/howto/production.md")["volume.sh"]
+        mount = blocks(ROOT / "docs/operating/production.md")["volume.sh"]
         mount = mount.replace("/dev/mapper/coordinator", VOLUME)
         mount = mount.replace("ext4 defaults,nofail 0 2", "none bind,nofail 0 0")
         for address in addresses:

@@ -1,6 +1,6 @@
 """What differs on a shared log: tests that have no meaning there, each with the reason.
 
-docs/howto/shared-log.md explains the same differences to operators.
+docs/extras/shared-log.md explains the same differences to operators.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ def test_the_page_s_settings_select_the_namespace_and_role(
     """The developer's own namespace and credential are ignored."""
     monkeypatch.setenv("COORDINATOR_NAMESPACE", "staging")
     monkeypatch.setenv("COORDINATOR_API_KEY", "ck_0_developer")
-    page = repository / "docs/howto/testing.md"
+    page = repository / "docs/building/testing.md"
     [settings] = re.findall(r"```ini\n(.*?)```", page.read_text(encoding="utf-8"), re.DOTALL)
     (tmp_path / "pytest.ini").write_text(settings)
     (tmp_path / "test_permissions.py").write_text(blocks(page)["test_permissions.py"])

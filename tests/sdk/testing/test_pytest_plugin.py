@@ -42,7 +42,7 @@ def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytes
 
 def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Path) -> None:
     """The tests that the page shows pass in a fresh folder, without a conftest."""
-    files = blocks(repository / "docs/howto/testing.md")
+    files = blocks(repository / "docs/building/testing.md")
     del files["pytest.ini"], files["test_shop.py"]  # See test_shared_server.py.
     del files["test_permissions.py"]  # See test_namespace_and_role.py.
     for name, text in files.items():

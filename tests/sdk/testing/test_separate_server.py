@@ -44,7 +44,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("COORDINATOR_NAME", "developer")
     folder = tmp_path / "project"
     folder.mkdir()
-    for name, text in blocks(ROOT / "docs/howto/fastapi.md").items():
+    for name, text in blocks(ROOT / "docs/building/fastapi.md").items():
         (folder / name).write_text(text)
     return folder
 
@@ -56,7 +56,7 @@ def test_the_fixtures_run_the_program(project: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setenv("PATH", str(PROGRAMS), prepend=os.pathsep)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     plugin = ("-p", "coordinator_sdk.pytest_plugin")
-    first_example = blocks(ROOT / "docs/howto/testing.md")["test_orders.py"]
+    first_example = blocks(ROOT / "docs/building/testing.md")["test_orders.py"]
     (project / "test_first_example.py").write_text(first_example)
     assert "5 passed" in run(sys.executable, "-m", "pytest", *plugin, cwd=project)
 

@@ -47,7 +47,7 @@ def test_the_django_example_passes_with_xdist(repository, tmp_path):
 def test_the_flask_recipe_passes(repository, tmp_path):
     """The guide's files work as printed."""
     for page in ("testing", "web-frameworks"):
-        for name, text in blocks(repository / f"docs/howto/{page}.md").items():
+        for name, text in blocks(repository / f"docs/building/{page}.md").items():
             if name in ("pytest.ini", "shop.py", "test_shop.py"):
                 (tmp_path / name).write_text(text)
     assert "1 passed" in run(*PYTEST, cwd=tmp_path)

@@ -187,7 +187,7 @@ async def test_the_lock_of_the_manual(
     member: Running, socket: NamedSocket, repository: Path
 ) -> None:
     """The page's requests wait for a lock, write under its guard, and report its loss."""
-    page = (repository / "docs/protocol.md").read_text(encoding="utf-8")
+    page = (repository / "docs/reference/protocol.md").read_text(encoding="utf-8")
     section = page.partition("## Holding a lock")[2]
     opening, *lines = re.findall(r'^\{"id".*', section, re.MULTILINE)
 

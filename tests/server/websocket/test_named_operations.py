@@ -169,7 +169,7 @@ async def test_the_reference_is_complete(document: Any, tmp_path: Path) -> None:
 
 async def test_the_requests_of_the_manual_are_valid(codec: NamedCodec, repository: Path) -> None:
     """Every request that the protocol's page prints is accepted."""
-    page = (repository / "docs/protocol.md").read_text(encoding="utf-8")
+    page = (repository / "docs/reference/protocol.md").read_text(encoding="utf-8")
     lines = re.findall(r'^\{"id".*', page, re.MULTILINE)
     _, requests, failures, _ = codec.decode_timed(f"[{','.join(lines)}]")
     assert failures == []
