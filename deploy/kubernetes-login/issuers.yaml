@@ -1,5 +1,5 @@
 # Lets the members accept the tokens of this Kubernetes cluster's service accounts.
-# The steps are in docs/operating/kubernetes-login.md.
+# The steps are in docs/operating/security.md#kubernetes-service-accounts.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

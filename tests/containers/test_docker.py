@@ -73,7 +73,7 @@ def test_authentication(docker: Node) -> None:
 
 def test_tls(docker: Node) -> None:
     """Unreadable certificates get a clear error; with readable ones, the health check passes."""
-    docker.run(docker.section("Certificates", "tls").command("coordctl certs"))
+    docker.run(docker.section("Certificates", "security").command("coordctl certs"))
     client = (
         "COORDINATOR_ENDPOINTS=https://localhost:2379",
         "COORDINATOR_CACERT=/checkout/certs/ca.pem",

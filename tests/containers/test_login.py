@@ -14,14 +14,14 @@ AS_ROOT = f"{SERVICE} coordctl --user root:{PASSWORD}"
 
 def follow_the_page(node: Node, workload: str) -> None:
     """Type the page's commands in one go, and require the output that it shows."""
-    trust = node.section("Trust the Kubernetes issuer", "kubernetes-login")
+    trust = node.section("Trust the Kubernetes issuer", "security")
     assert node.run(trust.command("openid-configuration")).partition(",")[0] in trust.text
     node.type(*(line.replace("statefulset", workload) for line in trust.block("kubectl patch")))
-    for line in node.section("Give the accounts a role", "kubernetes-login").block("role add"):
+    for line in node.section("Give the accounts a role", "security").block("role add"):
         node.run(line.replace("coordctl", AS_ROOT))
 
     node.run("cp certs/ca.pem ca.crt")
-    pod = node.section("Give a pod its token", "kubernetes-login")
+    pod = node.section("Give a pod its token", "security")
     create_namespace, *steps = pod.block("kubectl logs")
     restrict = "kubectl label namespace shop pod-security.kubernetes.io/enforce=restricted"
     shown = pod.text.partition(steps[-1])[2].partition("```")[0].strip()

@@ -55,9 +55,9 @@ def test_a_lost_quorum_is_explained(browser: Browser) -> None:
             expect(tab.page.locator(".state")).to_contain_text("No quorum")
             drill = tab.page.get_by_role("link", name="how to recover from a lost quorum")
             expect(drill).to_have_attribute(
-                "href", "/manual/docs/operating/drills.html#lost-quorum"
+                "href", "/manual/docs/operating/backups.html#lost-quorum"
             )
-            assert "\n## Lost quorum\n" in (ROOT / "docs/operating/drills.md").read_text("utf-8")
+            assert "\n### Lost quorum\n" in (ROOT / "docs/operating/backups.md").read_text("utf-8")
             for panel in PANELS:
                 tab.go(panel)
                 first_screen(tab, "leaderless", quorum)

@@ -10,7 +10,7 @@ import pytest
 from tests.dashboard.browser import ROOT, headless_program
 from tests.dashboard.pictures import IMAGES, take
 
-PAGES = ("README.md", "docs/operating/dashboard.md")
+PAGES = ("README.md", "docs/operating/monitoring.md")
 
 
 def test_every_picture_is_shown_and_kept() -> None:

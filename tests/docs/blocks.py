@@ -28,7 +28,7 @@ def tls_members(repository: Path) -> str:
     """Return commands that start three members with the TLS guide's certificates and settings."""
     ports = {"a": 14379, "b": 24379, "c": 34379}
     members = ",".join(f"{name}=https://127.0.0.1:{port + 1}" for name, port in ports.items())
-    return blocks(repository / "docs/operating/tls.md")["tls.sh"] + "".join(
+    return blocks(repository / "docs/operating/security.md")["tls.sh"] + "".join(
         f".venv/bin/coordinator serve --config-file .data/tls.toml --initial-cluster {members}"
         f" --name {name} --data-dir .data/tls-{name}"
         f" --listen-client-urls https://127.0.0.1:{port}"

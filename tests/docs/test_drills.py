@@ -36,7 +36,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.nightly, pytest
 
 @pytest.fixture
 def page(repository: Path) -> Path:
-    return repository / "docs/operating/drills.md"
+    return repository / "docs/operating/backups.md"
 
 
 def typed(page: Path, folder: Path, *names: str, before: str = "", after: str = SERVES) -> str:
@@ -89,7 +89,7 @@ def _typed(page: Path, folder: Path, names: Sequence[str], before: str, after: s
 
 def signs(page: Path, heading: str) -> list[str]:
     """Return the output of coordctl and of logs, as a section quotes it."""
-    section = page.read_text().partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    section = page.read_text().partition(f"\n### {heading}\n")[2].partition("\n### ")[0]
     quoted: list[str] = re.findall(r"(?: reports|rate in the)\s`([^`]+)`", section)
     assert quoted, heading
     return quoted

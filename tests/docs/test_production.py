@@ -66,8 +66,8 @@ class TestRecipes:
                 return False
 
         assert is_admitted()
-        site.recipe("tls", "revoke")
-        site.recipe("tls", "renew")
+        site.recipe("security", "revoke")
+        site.recipe("security", "renew")
         block_until("the rejection", lambda: not is_admitted())
         block_until("the reason", lambda: "CN=alice is revoked" in str(site.log_ends()))
 
@@ -82,7 +82,7 @@ class TestRecipes:
         site.machines[site.hosts[1]].cut_power()
         site.recipe("backups", "recover")
         site.await_voters()
-        site.recipe("tls", "renew")  # The settings of a sole member must be valid too.
+        site.recipe("security", "renew")  # The settings of a sole member must be valid too.
         site.shell("on_members systemctl restart coordinator")
         site.recipe("cluster", "add")
         site.await_voters()

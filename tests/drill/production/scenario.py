@@ -231,7 +231,7 @@ class Rehearsal:
             self.site.shell("(cd expiring; deploy/systemd/configure.sh)")
             for host in self.site.hosts:
                 self.alerts.await_firing(EXPIRES, host)
-            self.site.recipe("tls", "renew")
+            self.site.recipe("security", "renew")
             self.alerts.await_cleared(EXPIRES)
 
     def reload(self) -> None:

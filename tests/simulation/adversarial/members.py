@@ -114,7 +114,7 @@ class Members:
         """Return whether the kept members suffice to rebuild one of them.
 
         A rebuild needs a majority of the other voters that the damaged member last knew, even if
-        some have been removed since. docs/operating/member.md states this limit. Learners count
+        some have been removed since. docs/operating/cluster.md states this limit. Learners count
         here, because they may be promoted.
         """
         return 2 * (len(self._kept) - 1) > len(self._cluster.wanted) - 1

@@ -78,7 +78,7 @@ def test_the_limit_revives_no_token_and_affects_no_other_user(member: SteppedMem
 def test_the_documented_limit_matches_the_code(repository: Path) -> None:
     """The page on authentication names the limit that members apply."""
     page = (repository / "docs/operating/security.md").read_text(encoding="utf-8")
-    section = page.partition("# Logout limits\n")[2].partition("\n#")[0]
+    section = page.partition("# Logouts\n")[2].partition("\n#")[0]
     assert str(LOGOUTS_MAX) in re.findall(r"\d+", section)
 
 

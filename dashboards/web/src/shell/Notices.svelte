@@ -12,7 +12,7 @@
   import Findings from "../ui/Findings.svelte";
   import Sentence from "../ui/Sentence.svelte";
 
-  const DRILL = "/manual/docs/operating/drills.html#lost-quorum";
+  const DRILL = "/manual/docs/operating/backups.html#lost-quorum";
 
   /** Whether a phone shows the whole banner. Wider screens always do. */
   let isExpanded = $state(false);
