@@ -19,9 +19,11 @@ import pytest
 
 
 def blocks(page: Path) -> dict[str, str]:
-    """Return the blocks of a page that have a file name, in its order."""
+    """Return a page's blocks that have a file name, and then the examples that it links by name."""
     text = page.read_text(encoding="utf-8")
-    return dict(re.findall(r"^```\w+ ([\w.]+)\n(.*?)^```", text, re.DOTALL | re.MULTILINE))
+    printed = re.findall(r"^```\w+ ([\w.]+)\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    linked = re.findall(r"\[`([\w.]+)`\]\((\S+/examples/\S+/\1)\)", text)
+    return dict(printed) | {name: (page.parent / path).read_text("utf-8") for name, path in linked}
 
 
 def tls_members(repository: Path) -> str:

@@ -35,7 +35,7 @@ def test_declarations_run_with_the_application(
             self.end_headers()
 
     monkeypatch.setenv("COORDINATOR_ENDPOINTS", server.url)
-    text = blocks(repository / "docs/building/fastapi.md")["orders_app.py"]
+    text = blocks(repository / "docs/building/web-frameworks.md")["orders_app.py"]
     module = ModuleType("orders_app")
     code = compile(text.replace("8001", str(free_port())), "orders_app", "exec", dont_inherit=True)
     exec(code, vars(module))

@@ -25,10 +25,9 @@ PAGES = (
     "guide/topics",
     "glossary",
     "building/client",
-    "building/processes",
+    "building/stopping",
     "building/services",
     "building/locks",
-    "building/elections",
     "building/topics",
     "building/consumers",
 )

@@ -27,6 +27,8 @@ from tools.manual.navigation import listed_pages, navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import public_names, write_sdk
 
+DETAILED = ("services", "locks", "topics")
+"""The pages of the main features; that of locks also covers elections."""
 COPIED = ("__init__.py", "manual/__init__.py", "manual/background.py", "manual/pages.py")
 """What `make run` starts beside a member."""
 
@@ -61,7 +63,7 @@ def test_the_navigation_keeps_the_groups_of_the_contents() -> None:
     core = ("services", "locks", "elections", "topics")
     guide = ["docs/getting-started.md", "docs/concepts.md", *(f"docs/guide/{n}.md" for n in core)]
     assert list(places(sections["Guide"])) == guide
-    assert {f"docs/building/{name}.md" for name in core} <= set(groups["Features"])
+    assert {f"docs/building/{name}.md" for name in DETAILED} <= set(groups["Features"])
     assert "docs/reference/sdk.md" in groups["Python SDK"]
     assert {"docs/reference/settings.md", "generated.md"} <= set(groups["Server"])
     assert "sdk/typescript/README.md" in groups["Interfaces"]
@@ -74,7 +76,7 @@ def test_the_site_assumes_no_checkout_and_no_address(tmp_path: Path) -> None:
     home = (tmp_path / "index.md").read_text(encoding="utf-8")
     assert not re.search(r"make (run|test)|\.venv", home)
     assert "](docs/reference/sdk.md)" in home
-    for name in ("services", "locks", "elections", "topics"):
+    for name in DETAILED:
         page = (tmp_path / f"docs/building/{name}.md").read_text(encoding="utf-8")
         assert f"](../reference/sdk.md#{name})" in page
 

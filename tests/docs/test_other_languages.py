@@ -35,7 +35,7 @@ def server(tmp_path: Path) -> Iterator[CoordinatorProcess]:
 @pytest.fixture
 def page(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> Path:
     """A folder with the files of the page, which use the test's member."""
-    for name, text in blocks(repository / "docs/building/other-languages.md").items():
+    for name, text in blocks(repository / "docs/building/browser.md").items():
         (tmp_path / name).write_text(text.replace("http://127.0.0.1:2379", server.url))
     return tmp_path
 

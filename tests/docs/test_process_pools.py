@@ -25,7 +25,7 @@ runpy.run_path("pool.py", run_name="__main__")
 @pytest.mark.parametrize("method", ["forkserver", "spawn"])
 def test_the_pool_handles_every_message(method: str, repository: Path, tmp_path: Path) -> None:
     """The second batch arrives when the pool's processes have connected, and none of it fails."""
-    program_text = blocks(repository / "docs/building/processes.md")["pool.py"]
+    program_text = blocks(repository / "docs/building/stopping.md")["pool.py"]
     (tmp_path / "pool.py").write_text(program_text)
     log = tmp_path / "log"
     with running() as server, Client(server.url) as client, log.open("w") as errors:

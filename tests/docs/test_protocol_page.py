@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
 
 @pytest.fixture
 def programs(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> Path:
-    for name, text in blocks(repository / "docs/building/subscriptions.md").items():
+    for name, text in blocks(repository / "docs/building/topics.md").items():
         address = server.url.removeprefix("http://")
         (tmp_path / name).write_text(text.replace("127.0.0.1:2379", address))
     return tmp_path
@@ -71,9 +71,9 @@ def test_the_console_script_subscribes(
 
 def test_the_subscriber_gets_no_false_gap(repository: Path) -> None:
     """It was connected while other topics were forgotten, and then subscribes again."""
-    definitions, _, _ = blocks(repository / "docs/building/subscriptions.md")[
-        "subscriber.py"
-    ].partition("for url")
+    definitions, _, _ = blocks(repository / "docs/building/topics.md")["subscriber.py"].partition(
+        "for url"
+    )
     program: dict[str, Any] = {}
     exec(definitions, program)
     params, bench = program["params"], Bench()

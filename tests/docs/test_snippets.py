@@ -79,7 +79,7 @@ def test_a_grpc_channel_survives_the_death_of_an_instance(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The gRPC program is answered by both instances, and then by the one that is left."""
-    files_of(repository / "docs/building/call-by-name.md", tmp_path)
+    files_of(repository / "docs/building/services.md", tmp_path)
     first, second = free_port(), free_port()
     with ExitStack() as stack:
 
@@ -150,7 +150,7 @@ def test_the_program_about_shared_locks_runs(
 ) -> None:
     """Two readers enter while the writer still has the lock, and see what it wrote."""
     files = files_of(repository / "docs/building/locks.md", tmp_path)
-    assert files == ["readers.py", "transfer.py"]
+    assert files == ["readers.py", "transfer.py", "handover.py"]
     lines = run(tmp_path, environment, "readers.py").splitlines()
     assert sorted(lines) == ["one reads b'new prices'", "two reads b'new prices'"]
 
@@ -334,7 +334,7 @@ def test_a_synchronous_route_writes_under_its_lock(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The dependency holds the lock while the route runs."""
-    files_of(repository / "docs/building/fastapi.md", tmp_path)
+    files_of(repository / "docs/building/web-frameworks.md", tmp_path)
     port = free_port()
     arguments = ("-m", "uvicorn", "restock:app", "--port", str(port))
     with Background(tmp_path, environment, *arguments) as service, Client(server.url) as client:
@@ -405,7 +405,7 @@ def test_a_leadership_is_handed_over(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The leader that is asked to leave resigns, and the waiting candidate leads."""
-    assert "handover.py" in files_of(repository / "docs/building/hand-over.md", tmp_path)
+    assert "handover.py" in files_of(repository / "docs/building/locks.md", tmp_path)
     assert run(tmp_path, environment, "handover.py").splitlines() == [
         "first leaves: deploy",
         "second leads",

@@ -28,6 +28,8 @@ PAGES = {name: f"extras/{name}" for name in FRAMEWORKS} | {
     "django": "building/web-frameworks",
     "flask": "building/web-frameworks",
 }
+FASTAPI = {"inventory.py", "orders.py", "orders_app.py", "restock.py", "test_services.py"}
+"""The programs for FastAPI, which exist only on their page and have their own tests."""
 
 SHOP = """
 import signal, time
@@ -130,9 +132,10 @@ def environment(
 def test_the_page_prints_the_example(repository: Path, page: str) -> None:
     """The programs on the page are those in the folders of its examples."""
     folders = [repository / f"examples/with_{name}" for name in PAGES if PAGES[name] == page]
-    for name, program in blocks(repository / f"docs/{page}.md").items():
+    programs = blocks(repository / f"docs/{page}.md")
+    for name in programs.keys() - FASTAPI:
         (path,) = (path for folder in folders for path in folder.rglob(name))
-        assert path.read_text() == program
+        assert path.read_text() == programs[name]
 
 
 def test_sqlalchemy_refuses_the_stale_holder(tmp_path: Path, environment: dict[str, str]) -> None:

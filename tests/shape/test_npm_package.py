@@ -18,7 +18,7 @@ from tests.support.nodejs import CLIENT, ROOT, bundle, environment, node, npm, t
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
-PAGE = ROOT / "docs/building/other-languages.md"
+PAGE = ROOT / "docs/building/browser.md"
 PRINTED_URL = "http://127.0.0.1:2379"
 BUNDLE_BYTES_MAX = 28_000
 

@@ -3,7 +3,7 @@
 _PAGES = {
     "services": "building/services",
     "locks": "building/locks",
-    "elections": "building/elections",
+    "elections": "building/locks",
     "topics": "building/topics",
     "publishing": "building/topics",
     "consumers": "building/consumers",

@@ -98,20 +98,20 @@ async def _force_release(user: Client, root: Client) -> None:
     await user.locks.force_release(NAME, "stuck")
 
 
-@feature("elections", "campaign and lead")
+@feature("locks", "campaign and lead")
 async def _lead(user: Client, root: Client) -> None:
     async with user.elections.lead(NAME) as term:
         await term.proclaim(b"here")
 
 
-@feature("elections", "observe elections and their history")
+@feature("locks", "observe elections and their history")
 async def _observe(user: Client, root: Client) -> None:
     async with root.elections.lead(NAME), user.elections.observe(NAME) as watch:
         assert await anext(watch)
         await history(user, "elections")
 
 
-@feature("elections", "request a hand-over")
+@feature("locks", "request a hand-over")
 async def _hand_over(user: Client, root: Client) -> None:
     async with root.elections.lead(NAME):
         with pytest.raises(NotFound, match="nobody waits"):  # So it was authorized.

@@ -78,13 +78,13 @@ def reference(site: Site) -> Iterator[None]:
 
 def other_protocols(site: Site) -> Iterator[None]:
     """Shell scripts, a plain WebSocket client, and gRPC."""
-    site.start("bash", site.copy("building/other-languages", "register.sh"))
-    script = site.start("bash", site.copy("building/other-languages", "subscribe.sh"))
-    subscriber = site.printed("building/subscriptions", "subscriber.py")
+    site.start("bash", site.copy("building/browser", "register.sh"))
+    script = site.start("bash", site.copy("building/browser", "subscribe.sh"))
+    subscriber = site.printed("building/topics", "subscriber.py")
     port = free_port()
-    site.registered("payments", port, site.copy("building/call-by-name", "payments.py"), str(port))
+    site.registered("payments", port, site.copy("building/services", "payments.py"), str(port))
     site.lists("payments")
-    caller = site.printed("building/call-by-name", "follow_balance.py")
+    caller = site.printed("building/services", "follow_balance.py")
     for step in itertools.count():
         site.lists("orders")
         site.lists("payments")
@@ -98,9 +98,9 @@ def other_protocols(site: Site) -> Iterator[None]:
 
 def fastapi(site: Site) -> Iterator[None]:
     """The applications of the FastAPI guide."""
-    site.asgi("inventory", "building/fastapi")
-    orders = site.asgi("orders", "building/fastapi")
-    complete = site.asgi("orders_app", "building/fastapi")
+    site.asgi("inventory", "building/web-frameworks")
+    orders = site.asgi("orders", "building/web-frameworks")
+    complete = site.asgi("orders_app", "building/web-frameworks")
     while True:
         site.lists("orders", 2)
         site.lists("inventory")

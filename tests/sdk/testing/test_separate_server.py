@@ -44,7 +44,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("COORDINATOR_NAME", "developer")
     folder = tmp_path / "project"
     folder.mkdir()
-    for name, text in blocks(ROOT / "docs/building/fastapi.md").items():
+    for name, text in blocks(ROOT / "docs/building/web-frameworks.md").items():
         (folder / name).write_text(text)
     return folder
 
