@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.semaphores import Semaphores
     from coordinator_sdk.services import Registration, Services, ServiceWatch
     from coordinator_sdk.sessions import Session, Sessions
-    from coordinator_sdk.shares import OwnParts, Share
+    from coordinator_sdk.shares import OwnParts, Part, Share
     from coordinator_sdk.signals import Listener, Question, Questions
     from coordinator_sdk.topics import Subscription, TopicReader, Topics
 
@@ -118,6 +118,34 @@ async def use_lock(lock: Lock) -> None:
     )
 
 
+async def use_part(part: Part) -> None:
+    show(
+        part.asked_to_leave,
+        part.held,
+        part.lost,
+        part.name,
+        part.number,
+        part.owner,
+        part.position,
+        part.reason_lost,
+        part.shared,
+        part.token,
+    )
+    show(await part.acquire(timeout=1.5))
+    part.check()
+    show(part.guard())
+    await part.release(wait=False)
+    await part.share()
+    show(await part.try_acquire())
+    await part.extend(time_limit=30)
+    show(
+        await part.txn(
+            compare=[ops.version("a") == 1], success=[ops.put("a", "b")], failure=[ops.get("a")]
+        )
+    )
+    await part.serve()
+
+
 async def use_lock_set(lock_set: LockSet) -> None:
     show(
         lock_set.asked_to_leave,
@@ -178,6 +206,7 @@ async def use_leadership(leadership: Leadership) -> None:
         leadership.value,
     )
     show(await leadership.campaign(timeout=1.5))
+    await leadership.serve()
     leadership.check()
     show(leadership.guard())
     show(await leadership.proclaim("a"))
@@ -544,6 +573,8 @@ async def use_semaphores(semaphores: Semaphores) -> None:
 
 
 async def use_elections(elections: Elections, session: Session) -> None:
+    async with elections.term("a") as term:
+        show(term.token)
     show(await elections.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await elections.hand_over("a", to="a", within=1.5, reason="why", token=1))
     show(
@@ -591,6 +622,9 @@ async def use_groups(groups: Groups, session: Session) -> None:
     show(await groups.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(await groups.remove("a", "a", "why"))
     show(groups.share("a", 1, ttl=1.5, reason="why"))
+    show(groups.shards("a", 1, ttl=1.5)(work))
+    async with groups.part("a", "key") as part:
+        show(part.number)
 
 
 async def use_topics(topics: Topics, lock: Lock) -> None:
