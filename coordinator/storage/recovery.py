@@ -268,7 +268,7 @@ class _Scan:
         if is_truncated and not ends_in_unused_space:
             reason = (
                 "the segment was truncated (if you emptied log/spare under a release before "
-                '0.12.0, first read "Upgrading to 0.12.0" in the changelog)'
+                '0.12.0, first read "Upgrading to 0.12.0" in UPGRADING-EARLIER.md)'
             )
             raise LogDamaged(path, len(image), reason)
 

@@ -68,7 +68,8 @@ def test_an_earlier_statefulset_gets_the_backup_volume(kubernetes: Node) -> None
     del earlier["spec"]["volumeClaimTemplates"][1], container["volumeMounts"][1]
     container["args"].remove("--backup-dir=/backups")
     kubernetes.path("earlier.yaml").write_text(yaml.safe_dump_all([*others, earlier]))
-    script = kubernetes.section("Upgrading to 0.7.0", "../../CHANGELOG").command("add-volume.sh")
+    notes = kubernetes.section("Upgrading to 0.7.0", "../../UPGRADING-EARLIER")
+    script = notes.command("add-volume.sh")
     with judged(kubernetes, *deploy(kubernetes, "earlier.yaml")):
         kubernetes.run("kubectl apply --filename deploy/kubernetes-login/issuers.yaml")
         assert "is invalid" in kubernetes.run(f"kubectl apply --filename {MANIFEST}", status=1)

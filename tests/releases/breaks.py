@@ -2,4 +2,4 @@
 
 BREAKS: dict[str, str] = {}
 """For a pattern of the differences that `surface.py` finds, the anchor of its upgrade step in the
-changelog. Empty this table after each release."""
+upgrade notes. Empty this table after each release."""
