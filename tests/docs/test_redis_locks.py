@@ -27,19 +27,11 @@ OUTPUTS = {
     "extend.py": "batch 0\nbatch 1\nbatch 2\n",
     "threads.py": "start\nend\n" * 3,
     "named.py": "holding accounts/7\n",
-    "reenter.py": "4 nodes\n",
     "leader.py": "leading 1 worker\n",
     "with_gevent.py": "working\n",
     "per_call.py": "task 0\ntask 1\n",
-    "mocked.py": "busy\n",
 }
-OTHER_FILES = {"coordination.py", "claims.py", "enqueue.py", "finish.py", "billing.py", "both.py"}
-DJANGO_PROGRAM = """
-from django.conf import settings
-settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}})
-from billing import close_month
-close_month()
-"""
+OTHER_FILES = {"coordination.py", "claims.py", "enqueue.py", "finish.py", "both.py"}
 
 
 @pytest.fixture
@@ -67,7 +59,6 @@ def client(server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch) -> Itera
 def test_every_program_prints_its_result(folder: Path, environment: dict[str, str]) -> None:
     assert {file.name for file in folder.glob("*.py")} == OUTPUTS.keys() | OTHER_FILES
     assert {name: run(folder, environment, name) for name in OUTPUTS} == OUTPUTS
-    assert run(folder, environment, "-c", DJANGO_PROGRAM) == "committed\n"
 
 
 def test_the_gevent_program_also_runs_on_eventlet(
