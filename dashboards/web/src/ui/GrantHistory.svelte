@@ -22,7 +22,15 @@
 
   const STEP = 20;
   let limit = $state(STEP);
-  const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000, follows: () => holders });
+  // These are derived, so that the request is not restarted whenever the page reloads the same object.
+  const kind = $derived(domain);
+  const subject = $derived(name);
+  const history = read("cluster.grants", () => ({ domain: kind, name: subject, limit }), { everyMs: 5_000, follows: () => holders });
+
+  /** When the grant with a token ended; undefined unless it is listed. */
+  export function endOf(token: number): number | undefined {
+    return history.value?.grants.find((grant) => grant.token === token)?.until_ms;
+  }
 
   /** Highlight the grants that their holders lost. */
   function tone({ ending }: PastGrant): string {

@@ -35,11 +35,8 @@
 
 <div class="keys">
   <Card title="Tree">
-    {#if session.readable && !prefix}
-      <Readable rights={session.readable} />
-    {:else}{#key prefix}
-      <Level prefix={encodeText(prefix)} {chosen} label="Keys" />
-    {/key}{/if}
+    {#if session.readable}<Readable rights={session.readable} />{/if}
+    {#key prefix}<Level prefix={encodeText(prefix)} {chosen} label="Keys" />{/key}
   </Card>
   {#if chosen}
     {#key chosen}<Key key={chosen} />{/key}
@@ -58,6 +55,12 @@
     grid-template-columns: minmax(220px, 300px) minmax(0, 1fr);
     gap: 16px;
     align-items: start;
+  }
+
+  /* The tree scrolls by itself, so that the selected key's value stays beside it. */
+  .keys > :global(:first-child) {
+    max-height: max(320px, 100vh - 170px);
+    overflow-y: auto;
   }
 
   @media (max-width: 900px) {
