@@ -14,14 +14,14 @@ AS_ROOT = f"{SERVICE} coordctl --user root:{PASSWORD}"
 
 def follow_the_page(node: Node, workload: str) -> None:
     """Type the page's commands in one go, and require the output that it shows."""
-    trust = node.section("Trust the Kubernetes issuer", "kubernetes-login")
+    trust = node.section("Trust the Kubernetes issuer", "security")
     assert node.run(trust.command("openid-configuration")).partition(",")[0] in trust.text
     node.type(*(line.replace("statefulset", workload) for line in trust.block("kubectl patch")))
-    for line in node.section("Give the accounts a role", "kubernetes-login").block("role add"):
+    for line in node.section("Give the accounts a role", "security").block("role add"):
         node.run(line.replace("coordctl", AS_ROOT))
 
     node.run("cp certs/ca.pem ca.crt")
-    pod = node.section("Give a pod its token", "kubernetes-login")
+    pod = node.section("Give a pod its token", "security")
     create_namespace, *steps = pod.block("kubectl logs")
     restrict = "kubectl label namespace shop pod-security.kubernetes.io/enforce=restricted"
     shown = pod.text.partition(steps[-1])[2].partition("```")[0].strip()
@@ -32,12 +32,16 @@ def follow_the_page(node: Node, workload: str) -> None:
 def test_the_postgresql_manifests(kubernetes: Node) -> None:
     """The replicas serve behind their Service, also while the login patch replaces them."""
     kubernetes.start("postgres")
-    sql = kubernetes.section("PostgreSQL", "shared-log").text.split("```")[1].removeprefix("sql")
+    sql = (
+        kubernetes.section("PostgreSQL", "../extras/shared-log")
+        .text.split("```")[1]
+        .removeprefix("sql")
+    )
     kubernetes.path("/tmp/setup.sql").write_text(sql.replace("…", PASSWORD))
     kubernetes.run("runuser --user postgres -- psql --set ON_ERROR_STOP=1 </tmp/setup.sql")
     create_tls_secrets(kubernetes)
     cert_manager = "--filename deploy/kubernetes/certificates.yaml"
-    for line in kubernetes.section("Replicas", "shared-log").block("kubectl apply"):
+    for line in kubernetes.section("Replicas", "../extras/shared-log").block("kubectl apply"):
         kubernetes.type(line.replace("…", PASSWORD).replace(cert_manager, ""))
     key = kubernetes.run(f"{AS_ROOT} api-key create root 2>/dev/null")
     with judged(kubernetes, SERVICE, f"COORDINATOR_API_KEY={key}"):

@@ -19,16 +19,18 @@ import pytest
 
 
 def blocks(page: Path) -> dict[str, str]:
-    """Return the blocks of a page that have a file name, in its order."""
+    """Return a page's blocks that have a file name, and then the examples that it links by name."""
     text = page.read_text(encoding="utf-8")
-    return dict(re.findall(r"^```\w+ ([\w.]+)\n(.*?)^```", text, re.DOTALL | re.MULTILINE))
+    printed = re.findall(r"^```\w+ ([\w.]+)\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    linked = re.findall(r"\[`([\w.]+)`\]\((\S+/examples/\S+/\1)\)", text)
+    return dict(printed) | {name: (page.parent / path).read_text("utf-8") for name, path in linked}
 
 
 def tls_members(repository: Path) -> str:
     """Return commands that start three members with the TLS guide's certificates and settings."""
     ports = {"a": 14379, "b": 24379, "c": 34379}
     members = ",".join(f"{name}=https://127.0.0.1:{port + 1}" for name, port in ports.items())
-    return blocks(repository / "docs/howto/tls.md")["tls.sh"] + "".join(
+    return blocks(repository / "docs/operating/security.md")["tls.sh"] + "".join(
         f".venv/bin/coordinator serve --config-file .data/tls.toml --initial-cluster {members}"
         f" --name {name} --data-dir .data/tls-{name}"
         f" --listen-client-urls https://127.0.0.1:{port}"

@@ -25,7 +25,7 @@ from tests.support.users import PASSWORD, guarded
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "permissions.md"
-ROW = re.compile(r"^\| (?:\[.+\]\((.+)\.md\S*\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
+ROW = re.compile(r"^\| (?:\[.+\]\(\S*?([\w-]+)\.md\S*\) )?\| (.+) \| (`.+) \|$", re.MULTILINE)
 NAME = "own"
 Feature = Callable[[Client, Client], Awaitable[None]]
 FEATURES: dict[tuple[str, str], Feature] = {}
@@ -98,20 +98,20 @@ async def _force_release(user: Client, root: Client) -> None:
     await user.locks.force_release(NAME, "stuck")
 
 
-@feature("elections", "campaign and lead")
+@feature("locks", "campaign and lead")
 async def _lead(user: Client, root: Client) -> None:
     async with user.elections.lead(NAME) as term:
         await term.proclaim(b"here")
 
 
-@feature("elections", "observe elections and their history")
+@feature("locks", "observe elections and their history")
 async def _observe(user: Client, root: Client) -> None:
     async with root.elections.lead(NAME), user.elections.observe(NAME) as watch:
         assert await anext(watch)
         await history(user, "elections")
 
 
-@feature("elections", "request a hand-over")
+@feature("locks", "request a hand-over")
 async def _hand_over(user: Client, root: Client) -> None:
     async with root.elections.lead(NAME):
         with pytest.raises(NotFound, match="nobody waits"):  # So it was authorized.
@@ -436,7 +436,8 @@ async def run_with(url: str, run: Feature, actions: list[str]) -> None:
 async def test_every_documented_role_has_a_feature() -> None:
     """The table and the tests name the same tasks, and every domain has some."""
     assert set(documented_roles()) == set(FEATURES)
-    assert {page_name(api.domain.name) for api in apis()} <= {page for page, _ in FEATURES}
+    pages = {Path(page_name(api.domain.name)).name for api in apis()}
+    assert pages <= {page for page, _ in FEATURES}
 
 
 @pytest.mark.parametrize("row", FEATURES, ids=": ".join)

@@ -94,7 +94,7 @@ def start(server: CoordinatorProcess, tmp_path: Path) -> Iterator[Start]:
 
 
 def test_the_manual_shows_the_example() -> None:
-    shown = blocks(ROOT / "docs/howto/shards.md")
+    shown = blocks(ROOT / "docs/building/shards.md")
     for name in ("counters.py", "caller.py"):
         assert (ROOT / "examples/sharded" / name).read_text().endswith(shown[name])
 

@@ -13,7 +13,7 @@
   import HelpLink from "../ui/HelpLink.svelte";
   import Sentence from "../ui/Sentence.svelte";
 
-  const DRILL = "/manual/docs/howto/drills.html#lost-quorum";
+  const DRILL = "/manual/docs/operating/backups.html#lost-quorum";
 
   /** Whether a phone shows the whole banner. Wider screens always do. */
   let isExpanded = $state(false);
