@@ -28,6 +28,8 @@ from coordinator_sdk.protocol import audit, kv, maintenance
 from coordinator_sdk.protocol.consumers import (
     TAKE_MAX,
     ConsumerGroupSet,
+    DeadLetterDropAll,
+    DeadLetterReplayAll,
     GivenBack,
     MessageSettle,
     MessageTake,
@@ -44,7 +46,7 @@ from coordinator_sdk.protocol.publishing import MessageDraft
 from coordinator_sdk.protocol.requests import StreamRequest
 from coordinator_sdk.protocol.schedules import ScheduleSet
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
-from coordinator_sdk.protocol.services import ServiceRegister, ServiceWatch
+from coordinator_sdk.protocol.services import ServiceOwner, ServiceRegister, ServiceWatch
 from coordinator_sdk.protocol.sessions import SessionList
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from tests.domains.small_node import Small, TestedConnection, turns
@@ -123,8 +125,11 @@ SPECIAL_READS: list[Struct] = [
     kv.LeaseTimeToLive(LEASE, keys=True),
     audit.Blame(domain="services", namespace=NS, name=WIDE),
     maintenance.HashKeys(),
+    ServiceOwner(NS, WIDE, leader=NAME),
 ]
 """The reads that are expensive only with particular arguments, and so cannot be generated."""
+NOT_GENERATED = (ServiceOwner, DeadLetterReplayAll, DeadLetterDropAll)
+"""The first needs an optional field. The others propose a change for each slice of their list."""
 
 
 class CountedRecords(dict[bytes, Any]):
@@ -264,6 +269,8 @@ def all_reads(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
     for kind, operation in operations.items():
         module = kind.__module__.rpartition(".")[2]
         if isinstance(operation, Change) or module in (*MEMBER_MODULES, "kv", "audit"):
+            continue
+        if kind in NOT_GENERATED:
             continue
         fields = [field for field in msgspec.structs.fields(kind) if field.required]
         names_an_object = any(field.name in NAME_FIELDS for field in fields)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from coordinator.api.changes import ChangeSource
 from coordinator.api.checks import check_name
@@ -14,8 +15,8 @@ from coordinator.api.field_rules import (
 )
 from coordinator.api.http.routes import HISTORY_ERRORS
 from coordinator.api.login.caller import Caller
-from coordinator.api.reading import KeyRange
-from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
+from coordinator.api.reading import KeyRange, read_long
+from coordinator.api.registry import Change, ListQuery, Live, chosen_id
 from coordinator.api.route import Route, StreamPosition
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.services import heartbeats, history, model, targets
@@ -124,6 +125,11 @@ def _watch(request: ServiceWatch, start_revision: int) -> Watch:
     return Watch(start, end, start_revision, prev_kv=True, space=SYSTEM)
 
 
+async def _serve_owner(connection: Connection, id: int, request: ServiceOwner) -> None:
+    owner = await read_long(connection.node, partial(model.owner, request))
+    connection.answer(id, connection.node.revision, owner)
+
+
 def _duty(node: Node) -> Callable[[], None]:
     networks = networks_of(node.config.probe_networks)
     if not networks:
@@ -196,9 +202,10 @@ API = DomainApi(
             ),
             named_by="instance",
         ),
-        ServiceOwner: Query(
-            model.owner,
+        ServiceOwner: Live(
+            _serve_owner,
             _check_owner,
+            fresh=True,
             route=Route(
                 "GET /services/{service:path}/owner",
                 "Find the instance that serves a key, or that leads an election",

@@ -17,11 +17,11 @@ of all namespaces: ``("", services, probe, namespace, service, instance)``.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 
 import msgspec
 
-from coordinator.state.domain import ListableRecords, Records
+from coordinator.state.domain import ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.addresses import with_port
 from coordinator.wire.records import record_encoder
@@ -189,17 +189,20 @@ def discover(records: ListableRecords, query: ServiceDiscover) -> Iterator[list[
         yield [instance for instance in map(instance_view, chunk) if accepts(instance)]
 
 
-def owner(records: Records, query: ServiceOwner) -> Instance:
-    """Return the instance that announces a key's part, or a term.
+def owner(query: ServiceOwner, records: ListableRecords) -> Generator[None, None, Instance]:
+    """Find the instance that announces a key's part, or a term, in steps.
 
     Raises:
         NotFound: None does.
     """
     claim = SHARDS + query.shards if query.shards else LEADER + query.leader
     target = Target(claim, query.key.encode())
-    listed = records.scan(*instances(query.namespace, query.service))
-    mentioning = [record for record in listed if claim.encode() in record.value]
-    if owners := target.owners(map(instance_view, mentioning)):
+    owners: list[Instance] = []
+    for chunk in records.chunks(*instances(query.namespace, query.service)):
+        mentioning = [instance_view(each) for each in chunk if claim.encode() in each.value]
+        owners = target.owners([*owners, *mentioning])
+        yield
+    if owners:
         return owners[0]
     raise NotFound(f"no instance of service {query.service!r} is {target}", service=query.service)
 
