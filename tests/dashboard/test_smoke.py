@@ -77,7 +77,7 @@ def test_a_past_revision_is_shown_read_only(tab: Tab, client: Client, contents: 
         tab.open("locks", "nightly")
         expect(tab.page.get_by_role("button", name="Release…").first).to_be_visible()
         tab.open("locks", "nightly", query=f"?rev={contents.revision}")
-        tab.shows("You are viewing the past", "Waiting for", "second")
+        tab.shows("You are viewing the past", "Waiting since", "second")
         tab.lacks("Release…")
         tab.go("locks")
         tab.shows("nightly")

@@ -77,7 +77,9 @@ class Team:
         for action in auth.ACTIONS:
             if action.startswith("session:"):
                 grants.append(DomainPermission(action, "*", f"{self.user}.*"))
-            elif action.startswith("discovery:"):
+            elif action in auth.WITHOUT_NAMESPACE or (action == "quota:read" and names != "*"):
+                continue  # These cannot be limited to the team's names.
+            elif action in auth.WITHOUT_NAME:
                 grants.append(DomainPermission(action, self.namespace, "*"))
             elif not action.startswith(_OPERATORS):
                 grants.append(DomainPermission(action, self.namespace, names))

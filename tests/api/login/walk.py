@@ -43,7 +43,11 @@ OWN: dict[str, Any] = {
     "users_change_password": {"password": "x"},
 } | {name: {"key": {"access": "read", "key": "x"}} for name in ("roles_grant", "roles_revoke")}
 """Bodies that are right in themselves, where the documentation alone does not say so."""
-QUERIES = {"cluster_blame": ["key=x"], "quotas_remove": ["prefix=x"]}
+QUERIES = {
+    "cluster_blame": ["key=x"],
+    "quotas_remove": ["prefix=x"],
+    "services_owner": ["leader=x"],
+}
 """Routes that need one of several optional parameters."""
 PARAMETERS = {"token": "0" * 32, "domain": "locks", "check": "running"}
 """Parameters that the documentation does not tell how to fill."""

@@ -58,7 +58,7 @@ async def test_a_crash_is_listed_at_once_and_then_reported(member: Monitored) ->
             while len(await member.found()) < 2:
                 await member.wait(1)
                 await asyncio.sleep(0.01)  # The history is read from disk, in a thread.
-        election, service = await member.findings()
+        service, election = await member.findings()
         assert "worker.py on host-7 (pid 42, last)" in election.found
         assert "'last' at 10.0.0.5:80" in service.found
         assert election.process == service.process == PROCESS
