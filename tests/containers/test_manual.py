@@ -14,5 +14,5 @@ def test_the_manual_has_the_commands_that_the_tests_look_up(repository: Path) ->
     lookups = LOOKUP.findall(source)
     assert lookups
     for heading, page, method, words in lookups:
-        section = Section(repository, page or "deploy", heading)
+        section = Section(repository, page or "containers", heading)
         assert not method or getattr(section, method)(words)
