@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.cancel_scopes import cancel_scope
 from .._base.targets import MISDIRECTED, header_of
+from .._workers.sigterm import POLL_SECONDS
 from .._workers.slot import Slot
 from ..errors import InvalidRequest, Misdirected, NotHeld
 from ..protocol._owners import Target, part_number
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
 from .handover import Replaceable
-from .steps import steps_under
+from .steps import has_steps_under, steps_under
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -167,11 +168,16 @@ class Gate:
         workers = self.grant._link.workers
 
         def cancel() -> None:
-            if not workers.is_draining:  # A shutdown has a grace period of its own.
-                for request in self._requests:
-                    request.cancel(self._overdue)
+            if workers.is_draining:  # A shutdown has a grace period of its own.
+                return
+            if has_steps_under(self.grant._ticket):  # Its thread would outlive the request.
+                self.limit_to_grace()
+                return
+            for request in self._requests:
+                request.cancel(self._overdue)
 
-        self.when_idle(asyncio.get_running_loop().call_later(workers.grace, cancel).cancel)
+        timer = asyncio.get_running_loop().call_later(max(workers.grace, POLL_SECONDS), cancel)
+        self.when_idle(timer.cancel)
 
     @property
     def _overdue(self) -> str:
