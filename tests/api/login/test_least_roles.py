@@ -146,7 +146,7 @@ async def _operate_topics(user: Client, root: Client) -> None:
     await user.topics.delete_rule(NAME)
 
 
-@feature("consumers", "consume, and [hold messages](consumers.md#retention)")
+@feature("consumers", "consume, and [hold messages](../building/consumers.md#retention)")
 async def _consume(user: Client, root: Client) -> None:
     await root.topics.publish(NAME, b"1")
     async with user.topics.consume(NAME, group="g", start="earliest") as consumer:
@@ -339,19 +339,19 @@ async def _operate_limits(user: Client, root: Client) -> None:
     await user.limits.remove(NAME)
 
 
-@feature("../concepts", "open, list and close your own sessions")
+@feature("concepts", "open, list and close your own sessions")
 async def _open_session(user: Client, root: Client) -> None:
     async with user.sessions.open(ttl=30) as session:
         assert [info.session for info in await user.sessions.list()] == [session.id]
 
 
-@feature("../concepts", "inspect other users' sessions")
+@feature("concepts", "inspect other users' sessions")
 async def _inspect_sessions(user: Client, root: Client) -> None:
     async with root.sessions.open(ttl=30) as session:
         assert (await user.sessions.get(session.id)).actor == "root"
 
 
-@feature("../concepts", "close another user's session")
+@feature("concepts", "close another user's session")
 async def _end_session(user: Client, root: Client) -> None:
     session = await root.sessions.open(ttl=30)
     await user.sessions.end(session.id)
