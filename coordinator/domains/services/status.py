@@ -75,7 +75,7 @@ def check_expected(sources: StatusSources, command: ServiceSetStatus) -> None:
         )
 
 
-def not_found(command: ServiceSetStatus) -> NotFound:
+def not_found(command: InstanceCommand) -> NotFound:
     """Return the error for an instance that is not registered."""
     return NotFound(
         f"service {command.service!r} has no instance {command.instance!r}",

@@ -146,6 +146,18 @@ async def test_a_registration_notices_its_removal(client: Client, other: Client)
     )
 
 
+async def test_an_update_does_not_undo_a_removal(client: Client, other: Client) -> None:
+    """Neither does the update by which the SDK announces the parts that a process serves."""
+    registration = await client.services.register("removed")
+    registration._open_watch = lambda: None  # The update is sent before the removal is known.
+    registration._close_watch()
+    await other.services.deregister("removed", registration.instance)
+    with pytest.raises(NotFound):
+        await registration.update(weight=2)
+    assert registration.state == "removed"
+    assert await client.services.discover("removed") == []
+
+
 async def test_a_recovered_process_does_not_displace_its_successor(
     member: Running, other: Client
 ) -> None:

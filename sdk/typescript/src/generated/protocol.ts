@@ -2386,6 +2386,7 @@ export interface ServiceRegister {
   report?: StatusReport | null;
   incarnation?: string[];
   permanent?: boolean;
+  if_registered?: boolean;
 }
 
 export interface ServiceRegisterResult {
