@@ -13,11 +13,11 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from coordinator.all_domains import apis
 from coordinator.api.reading import NowView
 from coordinator.app import build_app
 from coordinator.cli.serve import build_parser, settings_of
 from coordinator.config import ConfigError, parse_url
-from coordinator.domains import apis
 from coordinator.domains.schedules import model as schedules
 from coordinator.engines.raft.boot import Booted
 from coordinator.engines.raft.cluster_view import RaftClusterView

@@ -10,9 +10,9 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from coordinator.all_domains import apis
 from coordinator.app import build_app
 from coordinator.config import Config
-from coordinator.domains import apis
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 

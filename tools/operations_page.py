@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
+from coordinator.all_domains import DOMAINS
 from coordinator.api.http.routes import operation_id
-from coordinator.domains import DOMAINS
 from coordinator.state.machine.machine import Machine
 from coordinator_sdk.protocol import REQUESTS, auth
 from tools.manual.http_pages import cell, fetch_documents, summary

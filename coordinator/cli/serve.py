@@ -304,8 +304,8 @@ def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     """Run the member until a signal stops it, or it fails."""
+    from coordinator.all_domains import apis
     from coordinator.app import build_app
-    from coordinator.domains import apis
     from coordinator.engines.select import engine_of
     from coordinator.node.cluster_view import MembershipEnded
     from coordinator.node.collector import collect_on_ticks

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api.grants import TicketFollower
-from coordinator.domains import apis
 from coordinator.domains.elections import model
 from coordinator.state.keyspace.watcher import EncodedBatch
 from coordinator_sdk import Client

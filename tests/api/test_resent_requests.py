@@ -6,8 +6,8 @@ from __future__ import annotations
 import random
 from typing import Any
 
+from coordinator.all_domains import apis
 from coordinator.api.registry import Change
-from coordinator.domains import apis
 from coordinator_sdk._connection.calls import DISCARD, call_for
 from coordinator_sdk._connection.conversation import Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api.monitoring import monitor
-from coordinator.domains import apis
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.latches import LatchArrive

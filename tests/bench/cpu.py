@@ -25,9 +25,9 @@ import uvloop
 from msgspec import Struct
 from websockets.speedups import apply_mask  # type: ignore[import-not-found,unused-ignore]
 
+from coordinator.all_domains import apis
 from coordinator.api.grants import NewGrants
 from coordinator.api.login.caller import Caller
-from coordinator.domains import apis
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.server.websocket.connection import WebSocketConnection

@@ -7,8 +7,8 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
+from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.node.persistence import machine_batch

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.snapshots.salvage import salvage_backup

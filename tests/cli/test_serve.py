@@ -331,7 +331,7 @@ from coordinator.operations import health
 from coordinator.api.http.lazy_routes import lazy_endpoints
 from coordinator.cli.serve import serve
 from coordinator.config import resolve
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 
 def announce(config, node):
     routers = [health.router, *(router for api in apis() for router in api.routers)]

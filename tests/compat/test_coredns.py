@@ -15,7 +15,7 @@ from typing import Any
 import dns.name
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import prefix_end

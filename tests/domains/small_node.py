@@ -17,13 +17,13 @@ import msgspec
 from fastapi import FastAPI
 from msgspec import Struct
 
+from coordinator.all_domains import apis
 from coordinator.api.connection import Connection
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.limits.settings import Limits
 from coordinator.api.login.caller import Caller
 from coordinator.app import build_app
 from coordinator.config import Config
-from coordinator.domains import apis
 from coordinator.node.clients.turns import Turns
 from coordinator.node.clients.untrusted_turns import UntrustedTurns
 from coordinator.node.containment import Containment

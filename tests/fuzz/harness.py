@@ -114,7 +114,7 @@ def member(loop: asyncio.AbstractEventLoop, folder: Path) -> Iterator[Serving]:
     The targets replace its request handlers. Otherwise one input could change how the next is
     treated, or make the member dial an address that the fuzzer made up.
     """
-    from coordinator.domains import apis  # Targets without a member start faster without these.
+    from coordinator.all_domains import apis  # Targets without a member start faster without these.
     from tests.support.member import running
 
     stack = contextlib.AsyncExitStack()

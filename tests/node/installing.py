@@ -7,7 +7,7 @@ import random
 from pathlib import Path
 from typing import Any
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.engines.raft.installation import Installation
 from coordinator.node.environment import DiskDirectory, Environment, SystemEnvironment

@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.state.keyspace.records import USER

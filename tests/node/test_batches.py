@@ -11,7 +11,7 @@ import grpc
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.net.grpc.classes import METHODS
 from coordinator.node.persistence import Persistence
 from coordinator.replica.replica import Replica

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.state.machine.requests import Outcome

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api import grants
-from coordinator.domains import apis
 from coordinator_sdk.protocol.cluster import ALONE, GRANTS, PARTS
 from coordinator_sdk.protocol.frames import Failure, Stream
 from coordinator_sdk.protocol.locks import LockAcquire, LockForceRelease

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api.registry import ListQuery, Query
-from coordinator.domains import apis
 from coordinator.state.machine.namespaces import removal
 from coordinator_sdk import (
     AcquireTimeout,

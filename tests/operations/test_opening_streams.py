@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from coordinator.all_domains import apis
 from coordinator.api import grants
-from coordinator.domains import apis
 from coordinator_sdk.protocol.cluster import GRANTS
 from coordinator_sdk.protocol.elections import ElectionCampaign, ElectionObserve
 from coordinator_sdk.protocol.frames import Failure, Result, Stream

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.operations.quotas import PAGE_MAX
 from coordinator.server.etcd.errors import status_of
 from coordinator.state.quotas.accounts import Account

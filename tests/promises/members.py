@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api.reading import fresh
 from coordinator.config import Config
-from coordinator.domains import apis
 from coordinator.node.node import Node
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import FORMAT

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.signals.exchange import Exchange, exchange_of
 from coordinator.node.peers.relay import Relay
 from coordinator.wire.peer import decode_frame

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.retention import AGE_TICK_MIN_MS, AGE_TICKS
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client, RetryPolicy, ops

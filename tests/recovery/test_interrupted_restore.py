@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.snapshots.restore import force_new_cluster, restore_directory, restored_origin

@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.node import persistence
 from coordinator.storage.errors import StorageDamaged

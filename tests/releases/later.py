@@ -13,13 +13,13 @@ from coordinator.wire import command
 def main() -> int:
     """Serve."""
     command.FORMAT += 1  # Before anything else reads it.
-    from coordinator import domains
+    from coordinator import all_domains
     from coordinator.cli import serve
     from tests.releases import bells
 
-    known = domains.apis()
-    domains.DOMAINS = (*domains.DOMAINS, bells.BELLS)
-    domains.apis = lambda: (*known, bells.API)
+    known = all_domains.apis()
+    all_domains.DOMAINS = (*all_domains.DOMAINS, bells.BELLS)
+    all_domains.apis = lambda: (*known, bells.API)
     return serve.main(["serve", *sys.argv[1:]])
 
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.replica.effects import Proposal, envelope_of
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import FORMAT, FormatRaise

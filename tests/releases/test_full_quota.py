@@ -19,17 +19,18 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(240)]
 OLD_FORMAT = features.SHARED_QUOTAS - 1
 REPLAY = """
 import json, random, sys
-from coordinator.domains import DOMAINS
 from coordinator.domains.topics.model import key_of
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.machine import Machine
+from coordinator.testing import apis  # Both releases have it there.
 from coordinator.wire.command import Envelope
 from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol import consumers, topics
 from coordinator_sdk.protocol.quotas import QuotaPut
 from coordinator_sdk.protocol.sessions import SessionOpen
 
-machine, rng, states, errors = Machine(DOMAINS), random.Random(int(sys.argv[2])), [], set()
+machine = Machine([api.domain for api in apis()])
+rng, states, errors = random.Random(int(sys.argv[2])), [], set()
 machine.format = int(sys.argv[1])
 
 def apply(command):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.storage.state import StateStore
 from coordinator_sdk import Client

@@ -10,7 +10,7 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.trace import INVALID_SPAN, get_current_span
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client
 from tests.support.member import running
 from tests.support.waiting import until

@@ -19,7 +19,7 @@ import pydantic
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import (
     Client,
     ClientEvent,

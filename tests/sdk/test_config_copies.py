@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client, ConnectFailed, PermissionDenied
 from coordinator_sdk._connection.connection import ClusterConnection
 from coordinator_sdk.config._document import DocumentKeys

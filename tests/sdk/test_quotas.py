@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.wire.quota_limits import ALLOWANCE_BYTES_MIN
 from coordinator_sdk import Client, NoSpace
 from coordinator_sdk.protocol.sessions import SessionClose

@@ -2,7 +2,7 @@
 
 import re
 
-from coordinator.domains import DOMAINS, apis
+from coordinator.all_domains import DOMAINS, apis
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.membership import CHANGES
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
+from coordinator.all_domains import DOMAINS
 from coordinator.config import Config, ConfigError
-from coordinator.domains import DOMAINS
 from coordinator.domains.limits.refills import Refills
 from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.services.probing import Prober

@@ -10,7 +10,7 @@ import random
 from collections.abc import Coroutine, Iterator
 from typing import Any
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Proposal, envelope_of

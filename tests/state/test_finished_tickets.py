@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from coordinator.domains import DOMAINS, apis
+from coordinator.all_domains import DOMAINS, apis
 from coordinator.state.grants import finished_tickets
 from coordinator_sdk import Client
 from coordinator_sdk.errors import AlreadyExists

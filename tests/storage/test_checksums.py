@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS, apis
+from coordinator.all_domains import DOMAINS, apis
 from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.node.snapshots.salvage import salvage_backup

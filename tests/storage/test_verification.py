@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.all_domains import DOMAINS
 from coordinator.cli import coordctl
-from coordinator.domains import DOMAINS
 from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.operations import scheduled_backups

@@ -10,11 +10,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from coordinator.all_domains import DOMAINS
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin

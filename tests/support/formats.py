@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.state.domain import Domain
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import FORMAT, MemberPublish

@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.order import RaftOrder
 from coordinator.node.persistence import machine_batch

@@ -131,7 +131,7 @@ def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None
 
 async def _write_backup(contents: Contents, path: Path) -> BackupStatus:
     """Load everything into a temporary member, and write a backup of it."""
-    from coordinator.domains import DOMAINS
+    from coordinator.all_domains import DOMAINS
     from coordinator.engines.raft.engine import RaftEngine
     from coordinator.node.node import Node
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from tests.support.member import Running, running
 
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]

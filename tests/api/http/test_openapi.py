@@ -11,8 +11,8 @@ import openapi_spec_validator
 import pytest
 import pytest_asyncio
 
+from coordinator.all_domains import apis
 from coordinator.api.http.description import CORE_TAGS
-from coordinator.domains import apis
 from coordinator.domains.latches.api import API as LATCHES
 from coordinator.server.http.pages import page_folder
 from tests.support.member import Running, running

@@ -9,10 +9,10 @@ from urllib.parse import quote
 import pytest
 import pytest_asyncio
 
+from coordinator.all_domains import apis
 from coordinator.api.http.lazy_routes import lazy_endpoints
 from coordinator.api.http.routes import JsonRoute
 from coordinator.api.http.targets import Parameters
-from coordinator.domains import apis
 from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from coordinator.all_domains import apis
 from coordinator.api.http.waiting import Wait
-from coordinator.domains import apis
 from coordinator_sdk.protocol.consumers import MessageTake
 from coordinator_sdk.protocol.locks import LockAcquire
 from tests.support.cluster import together

@@ -11,9 +11,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from coordinator.all_domains import apis
 from coordinator.api.monitoring.monitor import DEEP_CHECK_MS, Monitor
 from coordinator.api.registry import Change, ListQuery, Query
-from coordinator.domains import apis
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.cluster import Hello, Ping
 from coordinator_sdk.protocol.consumers import (

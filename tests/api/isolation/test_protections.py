@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import astuple
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.consumers import (
     former_messages,
     group_patterns,

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.api.people import ROOT, ask

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import ApiKey, Client, NotFound, Password, PermissionDenied
 from coordinator_sdk.protocol.auth import WITHOUT_NAME, WITHOUT_NAMESPACE
 from tests.support.reference_pages import page_name

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import AuthInit
 from coordinator_sdk.protocol.cluster import ClusterMembers, MemberAdd, MemberInfo

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api.monitoring import space
-from coordinator.domains import apis
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.monitoring import ClusterFindings
 from coordinator_sdk.protocol.sessions import SessionOpen

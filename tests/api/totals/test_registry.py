@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from tests.deploy.programs import program
 from tests.support.member import Running, running
 from tools.metrics_page import PAGE, with_tables

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.api.reading import View
 from coordinator.api.totals.follower import REFINE_STEPS_MAX, TallyFollower
 from coordinator.api.totals.metrics import register, render_largest
 from coordinator.api.totals.sessions import SessionTally
 from coordinator.api.totals.tally import Tally
-from coordinator.domains import apis
 from coordinator.metrics import Metrics
 from coordinator.node.node import Node
 from coordinator_sdk.errors import CoordinatorError

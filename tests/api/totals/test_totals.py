@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageTake
 from coordinator_sdk.protocol.elections import ElectionCampaign
 from coordinator_sdk.protocol.jobs import JobAbandon, JobFinish, JobStart

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until

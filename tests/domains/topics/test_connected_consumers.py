@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.consumers import connected
 from coordinator_sdk.errors import InvalidRequest, NotFound, PermissionDenied
 from coordinator_sdk.protocol.auth import AuthInit, DomainPermission

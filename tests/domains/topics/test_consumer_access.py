@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.consumers import holding, operations, records, rules
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import Exhausted, InvalidRequest, NotFound, PermissionDenied

@@ -10,7 +10,7 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.signals import exchange, listeners
 from coordinator.domains.topics.signals.exchange import exchange_of
 from coordinator_sdk.errors import NotServed, OutcomeUnknown, Unavailable

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.shared import snapshots
 from coordinator.engines.shared.core.ports import SnapshotManifest
 from coordinator.engines.shared.engine import SharedEngine

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import DiskDirectory, SystemEnvironment

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.shared.cluster_view import SharedClusterView
 from coordinator.engines.shared.core.ports import LoggedBatch, LogRewound, LogUnreachable
 from coordinator.engines.shared.engine import SharedEngine

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.shared import snapshots
 from coordinator.engines.shared.restore import restore_log
 from coordinator.node.cluster_view import LogUnusable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.shared.core.appending import AppendBatch
 from coordinator.engines.shared.core.batch import LogPlace, facts_of, place_of
 from coordinator.engines.shared.core.order import SharedOrder, begin

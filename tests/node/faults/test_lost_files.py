@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.faults.serving import Cause
 from coordinator.node.node import Node

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
+from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.boot import Booted
 from coordinator.node.environment import SystemEnvironment

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.all_domains import apis
 from coordinator.config import Config, ConfigError, resolve, rules
-from coordinator.domains import apis
 from coordinator.net import lookups
 from coordinator.node.membership import discovery_client
 from coordinator.node.membership.bootstrap import listed_members

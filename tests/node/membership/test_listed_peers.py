@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.node.membership import resolver
 from coordinator.node.snapshots.restore import force_new_cluster, restore_directory, restored_origin
 from coordinator.storage import tables

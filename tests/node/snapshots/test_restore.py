@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft.boot import boot
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import SystemEnvironment

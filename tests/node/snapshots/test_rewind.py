@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.node.snapshots.loading import load_machine

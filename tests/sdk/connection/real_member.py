@@ -12,9 +12,9 @@ from dataclasses import replace
 from typing import Any, TypeVar
 from unittest.mock import patch
 
+from coordinator.all_domains import apis
 from coordinator.app import build_app
 from coordinator.config import Config
-from coordinator.domains import apis
 from coordinator.node.clients import time_budget
 from coordinator.node.clients.untrusted_turns import UntrustedTurns
 from coordinator.server.serving import Serving

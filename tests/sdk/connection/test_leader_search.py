@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.replica.effects import Proposal
 from coordinator_sdk import Client, NoLeader, RetryPolicy
 from coordinator_sdk.sync import Client as SyncClient

@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client, sessions
 from coordinator_sdk._connection import heartbeat
 from coordinator_sdk._connection.websocket import WebSocket

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client, InvalidRequest
 from coordinator_sdk._connection import leader_search, standby, tls
 from coordinator_sdk.protocol.cluster import Ping

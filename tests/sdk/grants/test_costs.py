@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client
 from tests.support.call_counts import counted_calls
 from tests.support.member import running

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import (
     Client,
     GuardFailed,

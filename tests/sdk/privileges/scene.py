@@ -11,8 +11,8 @@ from unittest import mock
 
 from msgspec import Struct
 
+from coordinator.all_domains import apis
 from coordinator.api.connection import Connection
-from coordinator.domains import apis
 from coordinator_sdk import Client, CoordinatorError, Password, PermissionDenied
 from coordinator_sdk.protocol.cluster import MemberAdd
 from tests.api.people import ROOT, ask

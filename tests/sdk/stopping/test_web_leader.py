@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client, web
 from tests.support.member import Running, running
 

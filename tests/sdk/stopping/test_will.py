@@ -19,7 +19,7 @@ from typing import Any
 import psutil
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.server.websocket.connection import WebSocketConnection
 from coordinator_sdk import Client
 from coordinator_sdk.errors import UnknownOperation

@@ -15,7 +15,7 @@ from unittest import mock
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import Client, JobLost, LeadershipLost, LockLost, MessageLost
 from coordinator_sdk._base.cancellations import count_cancellations
 from coordinator_sdk.errors import AnswerFailed

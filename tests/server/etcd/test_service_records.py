@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from tests.server.etcd.client import Grpc, Refused, connected
 from tests.support.cluster import together
 from tests.support.member import Running, running

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from tests.support.cluster import together
 from tests.support.member import running
 

@@ -11,7 +11,7 @@ from unittest.mock import Mock, call
 import pytest
 import pytest_asyncio
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.node.clients.renewals import BATCH_LEASES, GATHER_MS, GatheredRenewals
 from coordinator.operations.keyspace import PERIODIC_RENEWAL_MS
 from coordinator.server.websocket.connection import WebSocketConnection

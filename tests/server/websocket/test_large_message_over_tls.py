@@ -9,7 +9,7 @@ import pytest
 from websockets.client import ClientProtocol
 from websockets.uri import parse_uri
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator_sdk import TLS, Client
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
 from tests.support import production

@@ -13,8 +13,8 @@ import pytest
 import pytest_asyncio
 from websockets.exceptions import ConnectionClosed
 
+from coordinator.all_domains import apis
 from coordinator.api.long_answers import ITEMS_PER_TURN
-from coordinator.domains import apis
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT
 from coordinator_sdk.protocol.codec import JSON
 from coordinator_sdk.protocol.topics import TopicMessages, TopicReady, TopicSubscribe

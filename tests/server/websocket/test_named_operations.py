@@ -13,9 +13,9 @@ import pytest
 import pytest_asyncio
 from msgspec import Struct, inspect
 
+from coordinator.all_domains import apis
 from coordinator.api.http.conversion import is_id, is_part, to_json
 from coordinator.api.http.params import MEMBER_FIELDS, stream_items
-from coordinator.domains import apis
 from coordinator.server.websocket.named import NamedCodec
 from coordinator_sdk.errors import Conflict
 from coordinator_sdk.protocol import REQUESTS

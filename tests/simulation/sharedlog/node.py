@@ -8,7 +8,7 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.domains.limits.refills import Refills
 from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.topics.planned.due_messages import DueMessages

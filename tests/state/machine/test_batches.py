@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import apis
+from coordinator.all_domains import apis
 from coordinator.domains.topics.model import message_key
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import ScheduleDue
 from coordinator.domains.topics.consumers import backlog, holding, records

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec import Struct
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.state.domain import DomainCommand, DomainTxn
 from coordinator.state.machine.machine import Machine
 from coordinator.state.permissions.rules import OPEN

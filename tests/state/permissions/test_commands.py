@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec import Struct
 
+from coordinator.all_domains import DOMAINS
 from coordinator.api.login.caller import Caller
-from coordinator.domains import DOMAINS
 from coordinator.state.machine.machine import Machine
 from coordinator.state.permissions.authorize import authorize
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS

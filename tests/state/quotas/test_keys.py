@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.keyspace.ranges import drain
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM, USER

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.all_domains import DOMAINS
 from coordinator.state.domain import Meta
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.machine.entry import EntryTxn
