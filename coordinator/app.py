@@ -61,8 +61,6 @@ from coordinator.operations.pre_stop import PreStop
 from coordinator.operations.scheduled_backups import BackupSchedule
 from coordinator.operations.status_feed import StatusFeed
 from coordinator.server import member_metrics
-from coordinator.server.etcd.lazy_server import LazyEtcdServer
-from coordinator.server.etcd_v2.responses import DISABLED
 from coordinator.server.http.head import without_body
 from coordinator.server.http.pages import MANUAL, Pages, manual_folder, page_folder
 from coordinator.server.http.shortcut import Shortcut
@@ -129,12 +127,9 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     feed.dispatcher = dispatcher
     serving: Serving = Serving(dispatcher, connection_slots, authenticator)
     backups = maintenance.Backups(node)
-    etcd = LazyEtcdServer(serving, backups)
-    serving.http2, serving.is_app_websocket = etcd.http2, etcd.covers
     member_metrics.register(metrics, serving)
     schedule.register(metrics)
     authenticator.register(metrics)
-    etcd.register(metrics)
     tallies = [SessionTally(), *(make() for domain in domains for make in domain.tallies)]
     register_totals(metrics, node, tallies)
     register_usage(metrics, node)
@@ -148,11 +143,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     app.state.serving, app.state.metrics = serving, metrics
     app.state.pre_stop = PreStop(node)
     app.state.totals = TallyFollower(node, tallies)
-    app.state.etcd, app.state.backups, app.state.monitor = etcd, backups, monitor
-    if node.config.enable_v2:
-        from coordinator.server.etcd_v2.app import V2Api
-
-        serving.etcd_v2 = V2Api(serving).serve
+    app.state.backups, app.state.monitor = backups, monitor
     app.state.list_cache = list_cache = ListCache()
     node.on_machine.append(list_cache.answers.clear)  # Another state may have the same revision.
     serving.shortcut = Shortcut(serving, list_cache)
@@ -187,18 +178,15 @@ def _router_of(tag: str, table: Mapping[type[Any], Operation]) -> APIRouter:
 
 
 class _Application(FastAPI):
-    """FastAPI that also serves etcd's gateway and HEAD, and requires URLs to be UTF-8."""
+    """FastAPI that also serves other products' APIs and HEAD, and requires URLs to be UTF-8."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Pass a request to etcd's gateway or to the routes, unless its URL is invalid."""
-        app: ASGIApp = self.state.etcd if scope["type"] == "websocket" else super().__call__
-        if scope["type"] == "http":
+        """Pass a request to such an API or to the routes, unless its URL is invalid."""
+        other_app = self.state.serving.other_app_for(scope.get("path", ""))
+        app: ASGIApp = other_app or super().__call__
+        if scope["type"] == "http" and other_app is None:
             field = _non_utf8_part(scope)
-            if LazyEtcdServer.covers(scope["path"]):
-                app = self.state.etcd
-            elif scope["path"].startswith("/v2/"):
-                app = DISABLED  # With --enable-v2, the connection serves these paths itself.
-            elif field is not None:
+            if field is not None:
                 error = InvalidRequest(f"{field}: must be valid UTF-8", field=field)
                 app = answer_error(error)
             elif scope["method"] == "HEAD":

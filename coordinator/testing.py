@@ -28,6 +28,7 @@ from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.tls.setup import peer_credentials
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
 from coordinator.node.node import Node
+from coordinator.server.etcd_apis import add_etcd_apis
 from coordinator.server.server import Server, listen
 from coordinator.state.machine.entry import granted_at
 from coordinator.storage.files import DiskFiles
@@ -304,6 +305,7 @@ class EmbeddedMember:
         try:
             await self.node.start()
             app = build_app(self.node, apis())
+            add_etcd_apis(app)
             self._serving = app.state.serving
             self._server = Server(app, self._serving, sockets)
             await self._server.startup()

@@ -15,6 +15,7 @@ from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
+from coordinator.server.etcd_apis import add_etcd_apis
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -54,7 +55,9 @@ async def registered() -> list[Metric]:
         node = Node(config, [domain.domain for domain in domains], RaftEngine())
         await node.start()
         try:
-            metrics: list[Metric] = build_app(node, domains).state.metrics.all()
+            app = build_app(node, domains)
+            add_etcd_apis(app)
+            metrics: list[Metric] = app.state.metrics.all()
         finally:
             await node.stop()
         return metrics

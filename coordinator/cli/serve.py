@@ -310,6 +310,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     from coordinator.node.cluster_view import MembershipEnded
     from coordinator.node.collector import collect_on_ticks
     from coordinator.node.node import Node
+    from coordinator.server.etcd_apis import add_etcd_apis
     from coordinator.server.server import Server, listen, listen_for_probes
 
     engine = engine_of(config)
@@ -327,6 +328,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
         if not has_started:
             return 0
         app = build_app(node, domains)
+        add_etcd_apis(app)
         # The first request must not overtake overdue work, such as the refill of a rate limit.
         node.containment.call_each(node.on_tick)
         server = Server(app, app.state.serving, sockets, probe_sockets)

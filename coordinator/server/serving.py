@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Iterator
 
+    from starlette.types import ASGIApp
+
     from coordinator.api.dispatch import Dispatcher
     from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
     from coordinator.api.login.caller import Caller
@@ -67,6 +69,9 @@ class Serving:
         shortcut: Serves repeated reads of cached lists without FastAPI; None if it serves all.
         etcd_v2: Serves a request for ``/v2``, given uvicorn's cycle and the ASGI arguments; None
             without ``--enable-v2``.
+        etcd_v2_refusal: Encodes the refusal of such a request, given the error, the status and
+            further headers; None without etcd's APIs.
+        other_app_for: Returns the ASGI application of another product's API that serves a path.
         health_answers: How many ``/health`` requests were answered as healthy (True) and unhealthy
             (False).
         is_app_websocket: Returns whether the ASGI application handles the WebSockets at a path.
@@ -101,6 +106,8 @@ class Serving:
         self.is_app_websocket: Callable[[str], bool] = lambda path: False
         self.shortcut: Shortcut | None = None
         self.etcd_v2: Callable[..., object] | None = None
+        self.etcd_v2_refusal: Callable[..., bytes] | None = None
+        self.other_app_for: Callable[[str], ASGIApp | None] = lambda path: None
         self.health_answers = {True: 0, False: 0}
         self.leader_wait = LeaderWait(node.cluster.leader_watch, config.election_timeout)
         self._unnotified: Iterator[WebSocketConnection] = iter(())

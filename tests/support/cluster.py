@@ -18,6 +18,7 @@ from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
+from coordinator.server.etcd_apis import add_etcd_apis
 from coordinator.server.server import Server, listen
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.support import production
@@ -113,6 +114,7 @@ async def _run(
     node = Node(config, DOMAINS, RaftEngine(), Machine(switchboard))
     await node.start()
     app = build_app(node, domains, limits)
+    add_etcd_apis(app)
     server = Server(app, app.state.serving, sockets)
     await server.startup()
     task = asyncio.ensure_future(server.until_stopped())

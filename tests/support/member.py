@@ -19,6 +19,7 @@ from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.clients.connected_clients import GOODBYE_MS
 from coordinator.node.node import Node
+from coordinator.server.etcd_apis import add_etcd_apis
 from coordinator.server.server import Server, listen, listen_for_probes
 from coordinator.server.serving import Serving
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
@@ -142,6 +143,7 @@ async def running(
     node = Node(config, [domain.domain for domain in domains], RaftEngine(), SmallSegments())
     await node.start()
     app = build_app(node, domains, limits)
+    add_etcd_apis(app)
     probe_sockets = listen_for_probes(config)
     server = Server(app, app.state.serving, sockets, probe_sockets)
     await server.startup()

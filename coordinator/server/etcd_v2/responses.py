@@ -115,6 +115,11 @@ def translated(error: CoordinatorError, status: int | None = None) -> Reply:
     return Reply(reply.status, reply.body, (*reply.headers, *headers))
 
 
+def encoded_refusal(error: CoordinatorError, status: int | None, added: Sequence[Header]) -> bytes:
+    """Return the last response of a connection whose request is refused, as HTTP/1.1."""
+    return translated(error, status).encoded((*added, (b"connection", b"close")))
+
+
 DISABLED: Final = refusal(
     404, "The v2 API is disabled; start the member with --enable-v2", "or use the v3 API"
 )

@@ -17,7 +17,6 @@ from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
-from coordinator.server.etcd_v2.responses import translated
 from coordinator.server.http.adapter import HttpAdapter
 from coordinator.server.http.cors import PREFLIGHT, cors_headers, is_preflight
 from coordinator.wire.etcd_texts import TOO_LARGE
@@ -297,7 +296,8 @@ class HttpProtocol(HttpAdapter):
 
     def _error_response(self, error: CoordinatorError, status: int | None) -> bytes:
         added = cors_headers(self._serving.origin_check, self.headers or ())
-        if self._is_in_request and self.url.startswith(b"/v2/"):
-            return translated(error, status).encoded((*added, (b"connection", b"close")))
+        v2_refusal = self._serving.etcd_v2_refusal
+        if v2_refusal is not None and self._is_in_request and self.url.startswith(b"/v2/"):
+            return v2_refusal(error, status, added)
         first, _, rest = raw_error_response(error, status).partition(b"\r\n")
         return b"\r\n".join((first, *map(b": ".join, added), rest))
