@@ -8,17 +8,17 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from coordinator.domains.discovery import commands as bootstrap_tokens
+from coordinator.compat.bootstrap_tokens import commands as bootstrap_tokens
 from coordinator.domains.elections import commands as elections
-from coordinator.domains.groups import commands as groups
-from coordinator.domains.jobs import commands as jobs
-from coordinator.domains.latches import commands as latches
-from coordinator.domains.limits import commands as rate_limits
 from coordinator.domains.locks import commands as locks
-from coordinator.domains.schedules import commands as schedules
-from coordinator.domains.semaphores import commands as semaphores
 from coordinator.domains.services import commands as services
 from coordinator.domains.topics import commands as topics
+from coordinator.recipes.groups import commands as groups
+from coordinator.recipes.jobs import commands as jobs
+from coordinator.recipes.latches import commands as latches
+from coordinator.recipes.rate_limits import commands as rate_limits
+from coordinator.recipes.schedules import commands as schedules
+from coordinator.recipes.semaphores import commands as semaphores
 
 if TYPE_CHECKING:
     from coordinator.api.domain_api import DomainApi

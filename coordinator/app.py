@@ -13,6 +13,9 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match
 
 from coordinator import __version__
+from coordinator.api.admission.connection_slots import ConnectionSlots
+from coordinator.api.admission.quotas import Quotas
+from coordinator.api.admission.settings import Limits, limits_of
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.http import heartbeats
@@ -22,9 +25,6 @@ from coordinator.api.http.headers import age_header
 from coordinator.api.http.list_cache import ListCache
 from coordinator.api.http.models import invalid_field
 from coordinator.api.http.routes import router_of
-from coordinator.api.limits.connection_slots import ConnectionSlots
-from coordinator.api.limits.quotas import Quotas
-from coordinator.api.limits.settings import Limits, limits_of
 from coordinator.api.login.authentication import Authenticator
 from coordinator.api.monitoring.monitor import Monitor
 from coordinator.api.registry import Operation

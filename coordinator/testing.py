@@ -17,8 +17,8 @@ from coordinator.all_domains import apis
 from coordinator.api.reading import NowView
 from coordinator.app import build_app
 from coordinator.cli.serve import build_parser, settings_of
+from coordinator.compat.etcd_apis import add_etcd_apis
 from coordinator.config import ConfigError, parse_url
-from coordinator.domains.schedules import model as schedules
 from coordinator.engines.raft.boot import Booted
 from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.engines.raft.engine import RaftEngine
@@ -28,7 +28,7 @@ from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.tls.setup import peer_credentials
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
 from coordinator.node.node import Node
-from coordinator.server.etcd_apis import add_etcd_apis
+from coordinator.recipes.schedules import model as schedules
 from coordinator.server.server import Server, listen
 from coordinator.state.machine.entry import granted_at
 from coordinator.storage.files import DiskFiles

@@ -4,9 +4,9 @@ from argparse import ArgumentTypeError
 
 import pytest
 
-from coordinator.agent.errors import Refusal
-from coordinator.agent.fields import parse_duration
 from coordinator.cli.values import seconds
+from coordinator.compat.consul_agent.errors import Refusal
+from coordinator.compat.consul_agent.fields import parse_duration
 from coordinator.config.values import duration_ms
 
 PARSERS = {

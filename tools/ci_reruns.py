@@ -16,9 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Container
 
 RERUNNABLE: Final = (
-    "tests/agent/",
+    "tests/api/admission/",
     "tests/api/http/",
-    "tests/api/limits/",
     "tests/bench/",
     "tests/cli/test_coordctl",
     "tests/compat/",

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from coordinator.all_domains import apis
 from coordinator.app import build_app
+from coordinator.compat.etcd_apis import add_etcd_apis
 from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
-from coordinator.server.etcd_apis import add_etcd_apis
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -65,12 +65,12 @@ widget rm blue
 """
 
 PLACES: dict[str, tuple[tuple[str, str], ...]] = {
-    "coordinator/domains/__init__.py": (
+    "coordinator/all_domains.py": (
         (
-            r"^from coordinator\.domains\.\w+\.commands import .*\n",
-            "from coordinator.domains.widgets.commands import DOMAIN as _widgets\n",
+            r"^from coordinator\.recipes\.\w+ import .*\n",
+            "from coordinator.recipes.widgets import commands as widgets\n",
         ),
-        (r"^DOMAINS: [^)]*_discovery", ", _widgets"),
+        (r"^_COMMAND_MODULES = [^)]*", "    widgets,\n"),
     ),
     "coordinator/cli/domain_commands.py": (
         (
@@ -219,7 +219,7 @@ def main() -> int:
         print(error, file=sys.stderr)
         return 1
     print(*paths, sep="\n")
-    print(f"\nTry it: make test ARGS=tests/domains/{flags.name}")
+    print(f"\nTry it: make test ARGS=tests/recipes/{flags.name}")
     if release := release_of_format():
         print(
             f"Members of {release} have format {FORMAT}, and do not know the domain: raise FORMAT"

@@ -53,6 +53,7 @@ jobs:
           - clients
           - dashboard
           - manual
+          - compat
           - production
           - recoveries
           - member-states

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec import Raw, Struct
 
+from coordinator.api.admission.settings import Limits
+from coordinator.api.admission.stream_memory import stream_bytes
 from coordinator.api.error_wording import for_client
 from coordinator.api.field_rules import invalid
-from coordinator.api.limits.settings import Limits
-from coordinator.api.limits.stream_memory import stream_bytes
 from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.proof import UntrustedSignature
@@ -44,10 +44,10 @@ from coordinator_sdk.protocol.codec import MSGPACK, ServerCodec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
+    from coordinator.api.admission.connection_slots import ConnectionSlot
+    from coordinator.api.admission.quotas import QuotaUse
     from coordinator.api.answer_cache import AnswerStore
     from coordinator.api.grants import NewGrants
-    from coordinator.api.limits.connection_slots import ConnectionSlot
-    from coordinator.api.limits.quotas import QuotaUse
     from coordinator.api.login.authentication import Authenticator
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import EncodedBatch

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.limits.quotas import is_privileged
+from coordinator.api.admission.quotas import is_privileged
 from coordinator.api.retries import was_decided
 from coordinator_sdk.errors import Exhausted
 

@@ -306,11 +306,11 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     """Run the member until a signal stops it, or it fails."""
     from coordinator.all_domains import apis
     from coordinator.app import build_app
+    from coordinator.compat.etcd_apis import add_etcd_apis
     from coordinator.engines.select import engine_of
     from coordinator.node.cluster_view import MembershipEnded
     from coordinator.node.collector import collect_on_ticks
     from coordinator.node.node import Node
-    from coordinator.server.etcd_apis import add_etcd_apis
     from coordinator.server.server import Server, listen, listen_for_probes
 
     engine = engine_of(config)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from coordinator.cli.errors import CommandError, UsageError
-from coordinator.node.membership.resolver import DnsFailed, InvalidDomainName, Resolver
-from coordinator.node.membership.srv import srv_urls
+from coordinator.node.bootstrap.resolver import DnsFailed, InvalidDomainName, Resolver
+from coordinator.node.bootstrap.srv import srv_urls
 
 SERVICES = ("coordinator-client", "etcd-client")
 """Tried in order; the second is queried only if the first has no records."""

@@ -23,8 +23,8 @@ from coordinator_sdk.protocol.cluster import (
 from coordinator_sdk.protocol.kv import Range
 
 if TYPE_CHECKING:
+    from coordinator.api.admission.connection_slots import ConnectionSlots
     from coordinator.api.dispatch import Dispatcher
-    from coordinator.api.limits.connection_slots import ConnectionSlots
     from coordinator.node.node import Node
     from coordinator.operations.scheduled_backups import BackupSchedule
     from coordinator_sdk.errors import CoordinatorError

@@ -5,10 +5,10 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
+from coordinator.api.admission.partial_requests import PartialRequests
+from coordinator.api.admission.quotas import QuotaUse
 from coordinator.api.connection import Connection
 from coordinator.api.http.params import ParamsReader
-from coordinator.api.limits.partial_requests import PartialRequests
-from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.login.authentication import Authenticator
 from coordinator.api.login.origin_check import OriginCheck
 from coordinator.node.clients.time_budget import time_budget
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
     from starlette.types import ASGIApp
 
+    from coordinator.api.admission.connection_slots import ConnectionSlot, ConnectionSlots
     from coordinator.api.dispatch import Dispatcher
-    from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
     from coordinator.api.login.caller import Caller
     from coordinator.net.tls.credentials import TlsCredentials
     from coordinator.server.http.shortcut import Shortcut

@@ -18,8 +18,8 @@ from coordinator.state.keyspace.watcher import EncodedBatch
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Internal
 from coordinator_sdk.protocol.kv import WatchEvents
+from tests.compat.etcd_v3.client import Refused, connected
 from tests.domains.small_node import Small
-from tests.server.etcd.client import Refused, connected
 from tests.support.member import running
 
 pytestmark = pytest.mark.medium

@@ -13,14 +13,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 from pydantic import ValidationError
 
+from coordinator.api.admission.settings import Limits
 from coordinator.api.checks import check_struct
 from coordinator.api.element_counts import LEASES_PER_RENEWAL, check_counts
 from coordinator.api.http.conversion import to_json
 from coordinator.api.http.params import ParamsReader
-from coordinator.api.limits.settings import Limits
+from coordinator.compat.etcd_v3.messages import translate
 from coordinator.net.grpc.classes import METHODS
 from coordinator.operations import keyspace
-from coordinator.server.etcd.messages import translate
 from coordinator.server.websocket.counting_decoder import CountingDecoder
 from coordinator.state.keyspace.check import OPS_MAX, check
 from coordinator.wire.etcd_texts import TOO_MANY_OPERATIONS

@@ -16,7 +16,7 @@ def test_every_stored_text_is_still_in_the_source() -> None:
     root = Path(coordinator.__file__).parent
     literals = "\n".join(
         node.value
-        for folder in ("domains", "state")
+        for folder in ("domains", "recipes", "compat/bootstrap_tokens", "state")
         for path in (root / folder).rglob("*.py")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)

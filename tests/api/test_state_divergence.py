@@ -10,7 +10,7 @@ import pytest
 from coordinator.operations.health import checks
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Watch
-from tests.server.etcd.client import Refused, connected
+from tests.compat.etcd_v3.client import Refused, connected
 from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until

@@ -16,7 +16,7 @@ from coordinator_sdk.testing import CoordinatorProcess
 from tests.bench.report import ROOT
 from tests.compat.applications.application import command, printed_version
 from tests.compat.etcd import EtcdServer, running_etcd
-from tests.server.etcd_v2.client import Keys
+from tests.compat.etcd_v2.client import Keys
 
 ETCD = ROOT / ".data/bench-peers/etcd/usr/bin/etcd"
 RATIO_MIN = 0.5

@@ -9,8 +9,8 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.compat.etcd_v2.client import Keys
 from tests.linearizability.checker import FOREVER, GET, PUT, SWAP, Operation, violations
-from tests.server.etcd_v2.client import Keys
 from tests.support.processes import leader_of, running
 from tests.support.waiting import until
 

@@ -21,7 +21,7 @@ from coordinator.cli.past import moment_of
 from coordinator.metrics import Metrics
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.metrics import register
-from coordinator.node.membership.resolver import Srv
+from coordinator.node.bootstrap.resolver import Srv
 from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
 from coordinator_sdk.protocol.maintenance import Alarm
 from coordinator_sdk.protocol.monitoring import ClusterFinding

@@ -16,7 +16,7 @@ from coordinator.config import resolve
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.node.membership.booting import booted, closed
+from tests.node.bootstrap.booting import booted, closed
 from tests.support.platforms import needs_linux, socket_folder
 
 

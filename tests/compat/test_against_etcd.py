@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from tests.compat.etcd import etcd
+from tests.compat.etcd_v3.client import Grpc, Refused, connected
+from tests.compat.etcd_v3.starting import alone
 from tests.compat.random_runs import REQUESTS, SEEDS
-from tests.server.etcd.client import Grpc, Refused, connected
-from tests.server.etcd.starting import alone
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 

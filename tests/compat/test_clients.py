@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.server.etcd.starting import cluster
+from tests.compat.etcd_v3.starting import cluster
 
 HERE = Path(__file__).parent / "clients"
 DRIVEN = {

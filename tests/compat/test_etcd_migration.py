@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.compat.etcd import etcd
-from tests.server.etcd.client import Grpc, connected
-from tests.server.etcd.starting import settled
+from tests.compat.etcd_v3.client import Grpc, connected
+from tests.compat.etcd_v3.starting import settled
 from tests.support.member import running
 
 ETCDCTL = shutil.which("etcdctl") or ""

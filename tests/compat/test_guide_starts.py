@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk.testing import free_port
+from tests.compat.etcd_v3.starting import cluster, started, stopped
 from tests.net.tls.cfssl import CONFIG, USAGES, made
-from tests.server.etcd.starting import cluster, started, stopped
 
 COORDCTL = (sys.executable, "-m", "coordinator.cli.coordctl")
 ETCDCTL = shutil.which("etcdctl") or ""

@@ -23,8 +23,8 @@ from coordinator.cli.server.etcd_source import (
 from coordinator.storage.backup import BackupStatus
 from coordinator_sdk.testing import free_port
 from tests.compat.etcd import etcd
-from tests.server.etcd.client import Grpc, connected
-from tests.server.etcd.starting import settled
+from tests.compat.etcd_v3.client import Grpc, connected
+from tests.compat.etcd_v3.starting import settled
 from tests.support.member import running
 
 API = "/etcdserverpb."

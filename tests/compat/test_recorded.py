@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.etcd import PYPI, EtcdServer, etcd_program, running_etcd
+from tests.compat.etcd_v3.starting import cluster, leader_of
 from tests.compat.recorded import (
     as_for_coordctl,
     cases,
@@ -18,7 +19,6 @@ from tests.compat.recorded import (
     scenarios,
     without_padding,
 )
-from tests.server.etcd.starting import cluster, leader_of
 from tests.support.forked import coordctl_file
 from tests.support.member import running
 from tests.support.platforms import socket_folder

@@ -12,9 +12,9 @@ import httpx
 import pytest
 
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
+from tests.compat.etcd_v2.client import Keys
+from tests.compat.etcd_v3.starting import alone
 from tests.compat.random_runs import REQUESTS, SEEDS
-from tests.server.etcd.starting import alone
-from tests.server.etcd_v2.client import Keys
 from tests.support.waiting import poll
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]

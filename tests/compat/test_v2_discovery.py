@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from coordinator.config import Config, ConfigError
-from coordinator.node.membership.discovery import discover
-from coordinator.node.membership.initial_cluster import InitialCluster
+from coordinator.node.bootstrap.discovery import discover
+from coordinator.node.bootstrap.initial_cluster import InitialCluster
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
-from tests.server.etcd_v2.client import Keys
+from tests.compat.etcd_v2.client import Keys
 from tests.support.member import running
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(120)]

@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.server.etcd.starting import cluster
+from tests.compat.etcd_v3.starting import cluster
 
 PORT = 2379
 FLOOR = 0.95

@@ -16,7 +16,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, expect
 
-from coordinator.domains.schedules import due_runs
+from coordinator.recipes.schedules import due_runs
 from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import EmbeddedCoordinator, embedded, running, running_cluster

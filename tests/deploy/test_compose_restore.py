@@ -15,7 +15,7 @@ import pytest
 
 from coordinator.config import resolve
 from tests.deploy.workstation import write_program
-from tests.node.membership.booting import booted, closed
+from tests.node.bootstrap.booting import booted, closed
 from tests.node.running import running
 from tests.shape.source import ROOT
 from tests.support.platforms import needs_linux

@@ -18,9 +18,9 @@ from fastapi import FastAPI
 from msgspec import Struct
 
 from coordinator.all_domains import apis
+from coordinator.api.admission.settings import Limits
 from coordinator.api.connection import Connection
 from coordinator.api.dispatch import Dispatcher
-from coordinator.api.limits.settings import Limits
 from coordinator.api.login.caller import Caller
 from coordinator.app import build_app
 from coordinator.config import Config

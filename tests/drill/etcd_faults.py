@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from tests.compat.etcd import EtcdServer, etcd_cluster, etcd_program
-from tests.server.etcd.client import Refused, connected
+from tests.compat.etcd_v3.client import Refused, connected
 from tests.support.tcp_proxy import Proxy
 
 REPOSITORY = Path(__file__).resolve().parents[2]

@@ -26,20 +26,26 @@ _WEBSOCKETS = ("websockets.frames", "websockets.protocol")
 TARGETS: dict[str, tuple[str, ...]] = {
     "durations": (
         *("coordinator.config.values", "coordinator.cli.values", "coordinator.cli.past"),
-        *("coordinator.cli.domains.messages", "coordinator.server.etcd.http2.headers"),
+        *("coordinator.cli.domains.messages", "coordinator.compat.etcd_v3.http2.headers"),
         "coordinator_sdk._base.arguments",
     ),
     "gateway_json": (
-        "coordinator.server.etcd.messages.go_json",
-        "coordinator.server.etcd.messages.message_json",
+        "coordinator.compat.etcd_v3.messages.go_json",
+        "coordinator.compat.etcd_v3.messages.message_json",
     ),
     "hpack": ("coordinator.net.grpc.hpack_decoder", "hpack.hpack", "hpack.table"),
     "http2_client": (*_HTTP2, "coordinator.engines.etcd.grpc_client"),
     "http2_server": (
         *_HTTP2,
-        "coordinator.server.etcd.http2.connection",
-        *("coordinator.server.etcd.http2.headers", "coordinator.server.etcd.http2.compression"),
-        *("coordinator.server.etcd.http2.grpc_router", "coordinator.server.etcd.http2.grpc_stream"),
+        "coordinator.compat.etcd_v3.http2.connection",
+        *(
+            "coordinator.compat.etcd_v3.http2.headers",
+            "coordinator.compat.etcd_v3.http2.compression",
+        ),
+        *(
+            "coordinator.compat.etcd_v3.http2.grpc_router",
+            "coordinator.compat.etcd_v3.http2.grpc_stream",
+        ),
     ),
     "log_records": (
         *("coordinator.storage.record", "coordinator.storage.recovery"),
@@ -47,8 +53,8 @@ TARGETS: dict[str, tuple[str, ...]] = {
     ),
     "peer_frames": ("coordinator.net.peers.frames", "coordinator.wire.peer"),
     "protobuf": (
-        "coordinator.server.etcd.messages.translate",
-        "coordinator.server.etcd.messages.message_json",
+        "coordinator.compat.etcd_v3.messages.translate",
+        "coordinator.compat.etcd_v3.messages.message_json",
     ),
     "websocket_sdk": (
         *(*_CODEC, *_WEBSOCKETS, "coordinator_sdk.errors"),

@@ -11,8 +11,8 @@ from coordinator.cli.domains.messages import since
 from coordinator.cli.errors import UsageError
 from coordinator.cli.past import moment_of
 from coordinator.cli.values import seconds
+from coordinator.compat.etcd_v3.http2.headers import TIMEOUT_SECONDS_MAX, parse_timeout
 from coordinator.config.values import duration_ms, with_unit
-from coordinator.server.etcd.http2.headers import TIMEOUT_SECONDS_MAX, parse_timeout
 from coordinator_sdk._base import arguments as _arguments
 from coordinator_sdk.errors import InvalidRequest
 from tests.fuzz import Parse

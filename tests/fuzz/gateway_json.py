@@ -4,9 +4,9 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
+from coordinator.compat.etcd_v3.errors import StatusError
+from coordinator.compat.etcd_v3.messages import message_json
 from coordinator.net.grpc.classes import encoded
-from coordinator.server.etcd.errors import StatusError
-from coordinator.server.etcd.messages import message_json
 from tests.fuzz import Parse
 from tests.fuzz.etcd_messages import KINDS, filled, kind_of
 

@@ -9,12 +9,12 @@ from typing import Any
 
 import hpack
 
+from coordinator.compat.etcd_v3.call_metrics import ClientBytes
+from coordinator.compat.etcd_v3.calls import Call, CallHandler
+from coordinator.compat.etcd_v3.server import http2, services
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import Message, encoded
 from coordinator.net.grpc.frames import DATA, END_HEADERS, END_STREAM, HEADERS, frame
-from coordinator.server.etcd.call_metrics import ClientBytes
-from coordinator.server.etcd.calls import Call, CallHandler
-from coordinator.server.etcd.server import http2, services
 from tests.fuzz import Parse, harness
 
 PUT = b"\x0a\x01k\x12\x05value"

@@ -7,9 +7,9 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from coordinator.compat.etcd_v3.errors import StatusError
+from coordinator.compat.etcd_v3.messages import message_json, translate
 from coordinator.net.grpc.classes import encoded
-from coordinator.server.etcd.errors import StatusError
-from coordinator.server.etcd.messages import message_json, translate
 from coordinator_sdk.errors import InvalidRequest
 from tests.fuzz import Parse
 from tests.fuzz.etcd_messages import KINDS, filled, kind_of

@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 import pytest
 
-from coordinator.agent import catalog, keys, program
-from coordinator.agent.address import HostAddress
-from coordinator.agent.http.application import Application
-from coordinator.agent.http.server import listen
-from coordinator.agent.settings import Settings
-from coordinator.agent.store import Store
+from coordinator.compat.consul_agent import catalog, keys, program
+from coordinator.compat.consul_agent.address import HostAddress
+from coordinator.compat.consul_agent.http.application import Application
+from coordinator.compat.consul_agent.http.server import listen
+from coordinator.compat.consul_agent.settings import Settings
+from coordinator.compat.consul_agent.store import Store
 from coordinator_sdk.testing._embedded import temporary_directory
 from tests.leaks.batches import AT_ONCE, SIZES, WARM_UP, new_name
 from tests.leaks.census import Census

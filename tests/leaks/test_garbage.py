@@ -24,15 +24,16 @@ from websockets.exceptions import ConnectionClosed
 from coordinator.api.http.lazy_routes import lazy_endpoints
 from coordinator.api.http.targets import path_names
 from coordinator.api.route import StreamPosition
+from coordinator.compat.etcd_v3.gateway import ROUTES
 from coordinator.domains.services.dialing import Dialer
 from coordinator.net import lookups
 from coordinator.net.grpc.classes import METHODS
-from coordinator.server.etcd.gateway import ROUTES
 from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
+from tests.compat.etcd_v3 import client as grpc
 from tests.leaks.batches import new_name
 from tests.leaks.connection import connected
 from tests.leaks.cycles import CYCLES, NOT_REPEATED, OBSERVERS, Round
@@ -48,7 +49,6 @@ from tests.leaks.front_ends import (
 )
 from tests.leaks.garbage import assert_no_garbage
 from tests.leaks.member import DAY_MS, production_member, table_of
-from tests.server.etcd import client as grpc
 from tests.support import production
 from tests.support.waiting import until
 

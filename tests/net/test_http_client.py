@@ -12,8 +12,8 @@ import pytest
 from coordinator.api.login.credentials.oidc import fetch_key_set
 from coordinator.api.login.credentials.token_key import InvalidKey
 from coordinator.net.http_client import connections, send
-from coordinator.node.membership import discovery_client
-from coordinator.node.membership.discovery_client import ANSWER_BYTES_MAX, DiscoveryClient
+from coordinator.node.bootstrap import discovery_client
+from coordinator.node.bootstrap.discovery_client import ANSWER_BYTES_MAX, DiscoveryClient
 from tests.support.certificates import Authority
 
 PACKED = gzip.compress(bytes(1 << 20))

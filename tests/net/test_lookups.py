@@ -12,14 +12,14 @@ from typing import Any
 import httpx
 import pytest
 
-from coordinator.agent import cluster as agent_cluster
-from coordinator.agent.address import HostAddress
-from coordinator.agent.catalog import Catalog
-from coordinator.agent.definitions import CheckDefinition
-from coordinator.agent.probes import probe
-from coordinator.agent.settings import Settings
-from coordinator.agent.waiting import Waiters
 from coordinator.api.login.credentials import oidc
+from coordinator.compat.consul_agent import cluster as agent_cluster
+from coordinator.compat.consul_agent.address import HostAddress
+from coordinator.compat.consul_agent.catalog import Catalog
+from coordinator.compat.consul_agent.definitions import CheckDefinition
+from coordinator.compat.consul_agent.probes import probe
+from coordinator.compat.consul_agent.settings import Settings
+from coordinator.compat.consul_agent.waiting import Waiters
 from coordinator.config import Config
 from coordinator.domains.services import api as services
 from coordinator.engines.etcd.client import TIMEOUT_FACTOR_MAX, EtcdClient
@@ -27,7 +27,7 @@ from coordinator.engines.postgres.connection import PostgresConnection
 from coordinator.engines.postgres.server import PostgresServer
 from coordinator.engines.shared.core.ports import LogUnreachable
 from coordinator.net.lookups import dial_timeout, resolve
-from coordinator.node.membership import discovery
+from coordinator.node.bootstrap import discovery
 from coordinator_sdk import Client, testing
 from coordinator_sdk.probes import Tcp
 from coordinator_sdk.protocol.services import CRITICAL, PASSING

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from coordinator.agent.definitions import CheckDefinition
-from coordinator.agent.probes import probe
+from coordinator.compat.consul_agent.definitions import CheckDefinition
+from coordinator.compat.consul_agent.probes import probe
 from coordinator.domains.services.dialing import Dialer
 from coordinator.domains.services.networks import Networks
 from coordinator_sdk.protocol.services import CRITICAL, PASSING, WARNING, Instance, Probe

@@ -10,7 +10,7 @@ from typing import Any
 
 import dns.name
 
-from coordinator.node.membership.resolver import Srv
+from coordinator.node.bootstrap.resolver import Srv
 
 
 class NameServer:

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from coordinator.domains.schedules import model as schedules
 from coordinator.domains.topics.planned.records import Due
 from coordinator.node.clients.turns import Turns
 from coordinator.node.containment import FAILURES_MAX, TEXT_MAX, Containment, Subject
+from coordinator.recipes.schedules import model as schedules
 from coordinator.wire import systemkey
 
 

@@ -14,7 +14,7 @@ import pytest
 from coordinator.net.grpc import frames
 from coordinator.operations import maintenance
 from coordinator_sdk.protocol.kv import Put
-from tests.server.etcd.client import Refused, connected
+from tests.compat.etcd_v3.client import Refused, connected
 from tests.support.member import Running, few, running
 from tests.support.waiting import until
 

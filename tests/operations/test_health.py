@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from coordinator.wire.command import AlarmSet
+from tests.compat.etcd_v3.client import connected
 from tests.net.tls.authority import Authority
-from tests.server.etcd.client import connected
 from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.waiting import until

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from coordinator.all_domains import apis
+from coordinator.compat.etcd_v3.errors import status_of
 from coordinator.operations.quotas import PAGE_MAX
-from coordinator.server.etcd.errors import status_of
 from coordinator.state.quotas.accounts import Account
 from coordinator.state.quotas.records import QuotaRecord
 from coordinator_sdk import Client

@@ -7,8 +7,8 @@ import random
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.domains.latches import model as latches
 from coordinator.node.housekeeping import Housekeeping
+from coordinator.recipes.latches import model as latches
 from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.state.machine.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.domains.groups import model
+from coordinator.recipes.groups import model
 from coordinator_sdk import Client
 from coordinator_sdk.errors import GenerationChanged
 from coordinator_sdk.protocol.groups import (

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.domains.latches import model
+from coordinator.recipes.latches import model
 from coordinator_sdk.protocol.latches import LatchArrive, LatchReset
 from tests.promises.members import AnyMembers
 

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from coordinator.domains.limits.refills import Refills
+from coordinator.recipes.rate_limits.refills import Refills
 from coordinator_sdk.protocol.limits import LimitCancel, LimitSettle, LimitTake
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, TicketState

@@ -11,10 +11,10 @@ import pytest
 
 from coordinator.api.connection import EXPIRY_GRACE_SECONDS
 from coordinator.config import Config
-from coordinator.domains.latches.commands import OPENING_KEPT_MS
 from coordinator.domains.topics.message_ids import IDS_MAX
 from coordinator.engines.shared.links import SILENT_MS
 from coordinator.node.faults.comparison import BUSY_MS
+from coordinator.recipes.latches.commands import OPENING_KEPT_MS
 from coordinator.state.machine import clock, requests
 from coordinator.state.machine.machine import HOOKS_PER_ENTRY
 from coordinator.state.machine.restore import begin_restored

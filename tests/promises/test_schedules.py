@@ -7,8 +7,8 @@ import random
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.domains.schedules import model
-from coordinator.domains.schedules.due_runs import DueRuns
+from coordinator.recipes.schedules import model
+from coordinator.recipes.schedules.due_runs import DueRuns
 from coordinator_sdk.protocol.schedules import (
     DONE,
     RUNNING,

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from coordinator.domains.schedules import api as schedules_api
-from coordinator.domains.schedules.timetable import timetable_of
+from coordinator.recipes.schedules import api as schedules_api
+from coordinator.recipes.schedules.timetable import timetable_of
 from tests.property.requests.trial import Coverage, Trial, Violation
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from coordinator.all_domains import DOMAINS, apis
-from coordinator.node.membership.bootstrap import Origin
+from coordinator.node.bootstrap.bootstrap import Origin
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.node.snapshots.salvage import salvage_backup

@@ -15,7 +15,7 @@ import pytest
 from coordinator_sdk import Client, sync
 from coordinator_sdk.errors import Compacted, TopicTruncated
 from coordinator_sdk.web import coordinated
-from tests.agent.process import AgentProcess
+from tests.compat.consul_agent.process import AgentProcess
 from tests.engines.postgres.servers import administer
 from tests.recovery.databases import deployed
 from tests.support.ctl import Ctl

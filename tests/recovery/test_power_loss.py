@@ -26,7 +26,7 @@ from coordinator.wire.peer_description import (
 )
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
-from tests.node.membership.booting import nobody_has_data
+from tests.node.bootstrap.booting import nobody_has_data
 from tests.simulation.cluster import Environment
 from tests.simulation.disk import SEGMENT_BYTES, Disk
 from tests.support.virtual import play

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from google.protobuf.json_format import MessageToDict
 
+from tests.compat.etcd_v3.client import Refused, connected
 from tests.releases.answers import ask
-from tests.server.etcd.client import Refused, connected
 
 RECORDS: Final = {"key": b"/skydns/example/svc/a", "range_end": b"/skydns/example/svc0"}
 """The DNS records of services, after the names below `_tag` and `_tcp`."""

@@ -20,7 +20,7 @@ from coordinator.cli import coordctl, serve
 from coordinator.cli.etcd import translate
 from coordinator.config import ConfigError, setting_fields
 from coordinator_sdk import errors
-from tests.server.etcd.etcd_flags import SWITCHES, WITH_VALUE
+from tests.compat.etcd_v3.etcd_flags import SWITCHES, WITH_VALUE
 
 Surface = dict[str, tuple[dict[str, Any], list[str]]]
 """What each name accepts and demands."""

@@ -7,7 +7,7 @@ import pytest
 from coordinator import __version__
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running
-from tests.agent.process import AgentProcess
+from tests.compat.consul_agent.process import AgentProcess
 from tests.releases.answers import missing
 from tests.releases.released import FORMATS, release_of
 from tests.support.waiting import block_until

@@ -24,7 +24,7 @@ BYTES_MAX = 1000
 PROGRAM = """
 import asyncio, sys
 from coordinator_sdk import Client
-from tests.server.etcd.client import connected
+from tests.compat.etcd_v3.client import connected
 from tests.support.named import named_socket
 
 async def sdk(port):

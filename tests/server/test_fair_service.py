@@ -26,7 +26,7 @@ from coordinator_sdk.protocol.cluster import Ping
 from coordinator_sdk.protocol.codec import JSON, MSGPACK, Codec, Request
 from coordinator_sdk.protocol.frames import Result
 from coordinator_sdk.protocol.kv import LeaseGrant, LeaseKeepAlive, Put, Range, RangeResult
-from tests.server.etcd.client import connected
+from tests.compat.etcd_v3.client import connected
 from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.named import named_socket

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.node.clients.untrusted_turns import SLICE_SECONDS_MAX
-from tests.api.limits.visitors import bearer
+from tests.api.admission.visitors import bearer
 from tests.support.certificates import Authority
 from tests.support.raw_clients import Raw
 from tests.support.users import guarded

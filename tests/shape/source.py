@@ -22,6 +22,11 @@ PURE = (
     "sdk/coordinator_sdk/errors.py",
 )
 """The rooms without I/O, clock and randomness; `is_pure` adds the halves of the domains."""
+DOMAIN_FOLDERS = (
+    "coordinator/domains/",
+    "coordinator/recipes/",
+    "coordinator/compat/bootstrap_tokens/",
+)
 
 
 @dataclass(frozen=True)
@@ -65,7 +70,7 @@ def sources(*prefixes: str) -> list[Source]:
 
 def is_pure(path: str) -> bool:
     """Return whether a file belongs to the packages without I/O, clock and randomness."""
-    if path.startswith("coordinator/domains/"):
+    if path.startswith(DOMAIN_FOLDERS):
         return path.endswith(("/model.py", "/commands.py"))
     return path.startswith(PURE)
 

@@ -37,7 +37,7 @@ def test_architecture_references_exist(page: str) -> None:
 
 
 def test_the_tree_shows_every_package() -> None:
-    """The tree has a line for each package of the server, except those of single domains."""
+    """The tree has a line for each package of the server, except a domain's and the recipes."""
     text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
     shown: set[str] = set()
     path: list[str] = []
@@ -45,7 +45,7 @@ def test_the_tree_shows_every_package() -> None:
         path[len(indent) // 2 :] = [name]
         shown.add("/".join(path))
     packages = {p.removesuffix("/__init__.py") for p in files() if p.endswith("/__init__.py")}
-    expected = {p for p in packages if re.match(r"coordinator/(?!domains/)", p)}
+    expected = {p for p in packages if re.match(r"coordinator/(?!domains/\w+/|recipes/)", p)}
     assert {p for p in shown if p.startswith("coordinator/")} == expected
 
 

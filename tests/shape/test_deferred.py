@@ -74,7 +74,7 @@ def test_no_result_counts_for_other_code(nightly, tmp_path, file):
     [
         ("coordinator/domains/topics", "tests/domains/topics/", "tests/chaos/"),
         ("coordinator/domains/topics/fanout.py", "tests/domains/topics/", "tests/chaos/"),
-        ("coordinator/domains/schedules", "tests/property/test_requests.py", "tests/raft/"),
+        ("coordinator/recipes/schedules", "tests/property/test_requests.py", "tests/raft/"),
         ("coordinator/storage/", "tests/chaos/", "tests/dashboard/"),
         ("sdk/coordinator_sdk/_connection", "tests/sdk/connection/", "tests/raft/"),
         ("sdk/typescript/src", "tests/sdk/typescript/", "tests/sdk/topics/"),

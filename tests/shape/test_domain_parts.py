@@ -1,15 +1,13 @@
 """Package structure: the parts of a domain, and what the server imports from the SDK."""
 
 import ast
-import importlib
 import importlib.util
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
+from coordinator.all_domains import DOMAINS
 from coordinator.cli.domain_commands import DOMAIN_COMMANDS
-from tests.shape.domain_parts import parts
+from tests.shape.domain_parts import MAIN_FEATURES, folder_of, parts
 from tests.shape.source import ROOT, Source, sources
 
 CONTRACT = (
@@ -35,23 +33,25 @@ def missing(root: Path, name: str) -> list[str]:
     return absent
 
 
-def folders() -> set[str]:
-    """Return the domains by their folders; what another branch has left compiled is none."""
-    return {path.parent.name for path in (ROOT / "coordinator" / "domains").glob("*/*.py")}
+def folders(package: str) -> set[str]:
+    """Return the folders in a package; what another branch has left compiled is none."""
+    found = (ROOT / "coordinator" / package).glob("*/*.py")
+    return {f"{package}/{path.parent.name}" for path in found}
 
 
 def listed() -> list[str]:
     """Return the domains by the one list that registers them."""
-    if not (ROOT / "coordinator" / "domains" / "__init__.py").exists():
-        pytest.skip("no domains yet")
-    domains = importlib.import_module("coordinator.domains").DOMAINS
-    return [domain.name for domain in domains]
+    return [domain.name for domain in DOMAINS]
 
 
 def test_the_list_of_domains_is_complete() -> None:
-    """DOMAINS registers every folder of coordinator/domains exactly once, and nothing else."""
-    names = listed()
-    assert sorted(names) == sorted(folders())
+    """DOMAINS registers every folder of a domain exactly once, and nothing else."""
+    found = {*folders("domains"), *folders("recipes"), "compat/bootstrap_tokens"}
+    assert sorted(map(folder_of, listed())) == sorted(found)
+
+
+def test_only_the_main_features_are_in_domains() -> None:
+    assert folders("domains") == set(map(folder_of, MAIN_FEATURES))
 
 
 def test_every_domain_has_all_its_parts() -> None:
@@ -72,9 +72,9 @@ def test_a_missing_part_is_named(tmp_path: Path) -> None:
             path.touch()
     assert missing(tmp_path, "semaphores") == []
     (tmp_path / "docs/extras/semaphores.md").unlink()
-    (tmp_path / "tests/domains/semaphores/test_commands.py").unlink()
+    (tmp_path / "tests/recipes/semaphores/test_commands.py").unlink()
     assert missing(tmp_path, "semaphores") == [
-        "domain semaphores: tests/domains/semaphores/ is missing",
+        "domain semaphores: tests/recipes/semaphores/ is missing",
         "domain semaphores: docs/extras/semaphores.md is missing",
     ]
 
@@ -94,7 +94,7 @@ def test_the_server_sees_only_the_contract_of_the_sdk() -> None:
     breaches = [
         f"{source.path}:{line}: {name}"
         for source in sources("coordinator/")
-        if not source.path.startswith(("coordinator/cli/", "coordinator/agent/"))
+        if not source.path.startswith(("coordinator/cli/", "coordinator/compat/consul_agent/"))
         for line, name in imported(source)
         if f"{name}.".startswith("coordinator_sdk.")
         and not f"{name}.".startswith(tuple(f"{allowed}." for allowed in CONTRACT))

@@ -65,7 +65,7 @@ def test_a_generated_domain_passes_all_checks(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
     make(tmp_path, "trinkets", "small things that do one job")
     subprocess.run(["git", "add", "--all"], cwd=tmp_path, check=True)
-    tests = ("tests/shape", "tests/domains/trinkets", "tests/api/login/test_permissions.py")
+    tests = ("tests/shape", "tests/recipes/trinkets", "tests/api/login/test_permissions.py")
     for command in (
         ["ruff", "check"],
         ["ruff", "format", "--check"],

@@ -15,10 +15,10 @@ from tests.support.quick_collection import MODULE_MARKERS, NOT_QUICK
 
 TESTED_THROUGH = {
     "coordinator/cli/access": "tests/cli/test_coordctl_roles.py",
-    "sdk/coordinator_sdk/groups": "tests/domains/groups/test_client.py",
+    "sdk/coordinator_sdk/groups": "tests/recipes/groups/test_client.py",
     "sdk/coordinator_sdk/signals": "tests/sdk/topics/test_signals.py",
     "the topic reader": "tests/sdk/streams/test_reader.py",
-    "the routes of the v2 API": "tests/server/etcd_v2/test_waits.py",
+    "the routes of the v2 API": "tests/compat/etcd_v2/test_waits.py",
     "the pre-stop hook": "tests/operations/test_pre_stop.py",
 }
 """Packages and features that tests reach only through an API, and a file or folder of theirs."""

@@ -6,7 +6,7 @@ import asyncio
 import random
 from dataclasses import dataclass
 
-from coordinator.node.membership.initial_cluster import member_id
+from coordinator.node.bootstrap.initial_cluster import member_id
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove
 from tests.replica.cores import core_of
 from tests.simulation.client import Client, Refused

@@ -11,8 +11,6 @@ from typing import Any
 
 from coordinator.all_domains import DOMAINS
 from coordinator.config import Config, ConfigError
-from coordinator.domains.limits.refills import Refills
-from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.domains.topics.quotas.duty import QuotaDuty
@@ -22,6 +20,8 @@ from coordinator.node.cluster_view import MembershipEnded
 from coordinator.node.engine import Engine
 from coordinator.node.node import Node
 from coordinator.raft import Role
+from coordinator.recipes.rate_limits.refills import Refills
+from coordinator.recipes.schedules.due_runs import DueRuns
 from coordinator.state.domain import Domain
 from coordinator.storage.errors import LogDamaged, StorageDamaged, StorageError
 from coordinator.wire.command import FORMAT

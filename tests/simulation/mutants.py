@@ -10,15 +10,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
-from coordinator.domains.groups.membership import _Roster
-from coordinator.domains.groups.model import MemberTicket
-from coordinator.domains.jobs import model
-from coordinator.domains.latches import model as latch_model
-from coordinator.domains.limits.budgets import BudgetQueue, LimitRecord
 from coordinator.domains.locks import transactions
-from coordinator.domains.schedules.commands import OpenSchedule
-from coordinator.domains.schedules.due_runs import DueRuns
-from coordinator.domains.schedules.model import ScheduleRecord
 from coordinator.domains.services import commands as service_commands
 from coordinator.domains.services import model as service_model
 from coordinator.domains.topics.consumers import commands as consumer_commands
@@ -44,6 +36,14 @@ from coordinator.raft import Log, RaftCore
 from coordinator.raft.election import Election
 from coordinator.raft.follower import Follower
 from coordinator.raft.leader import Leader
+from coordinator.recipes.groups.membership import _Roster
+from coordinator.recipes.groups.model import MemberTicket
+from coordinator.recipes.jobs import model
+from coordinator.recipes.latches import model as latch_model
+from coordinator.recipes.rate_limits.budgets import BudgetQueue, LimitRecord
+from coordinator.recipes.schedules.commands import OpenSchedule
+from coordinator.recipes.schedules.due_runs import DueRuns
+from coordinator.recipes.schedules.model import ScheduleRecord
 from coordinator.replica.expiry.deadlines import LeaderClock
 from coordinator.replica.replica import Replica
 from coordinator.state.grants import deadlocks, fencing

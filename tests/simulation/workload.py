@@ -11,8 +11,8 @@ from typing import Any
 
 from coordinator.domains.locks.model import LOCKS as LOCK_QUEUE
 from coordinator.domains.locks.model import VIEW as LOCKS_VIEW
-from coordinator.domains.semaphores.model import SEMAPHORES
 from coordinator.node.node import Node
+from coordinator.recipes.semaphores.model import SEMAPHORES
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator_sdk.errors import GuardFailed
 from coordinator_sdk.protocol.kv import (

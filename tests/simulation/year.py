@@ -11,13 +11,13 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from coordinator.api.reading import NowView
-from coordinator.domains.jobs.model import job_key
-from coordinator.domains.latches import model as latches
 from coordinator.domains.topics import deletion, message_ids
 from coordinator.domains.topics import model as topics
 from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.node.node import Node
 from coordinator.node.persistence import SAVE_SECONDS
+from coordinator.recipes.jobs.model import job_key
+from coordinator.recipes.latches import model as latches
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.jobs import JobFinish, JobStart
 from coordinator_sdk.protocol.kv import Put

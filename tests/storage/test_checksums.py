@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.all_domains import DOMAINS, apis
-from coordinator.node.membership.bootstrap import Origin
+from coordinator.node.bootstrap.bootstrap import Origin
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.node.snapshots.salvage import salvage_backup
 from coordinator.storage import checksums, migrate, schema

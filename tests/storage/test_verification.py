@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.all_domains import DOMAINS
 from coordinator.cli import coordctl
-from coordinator.node.membership.bootstrap import Origin
+from coordinator.node.bootstrap.bootstrap import Origin
 from coordinator.node.snapshots.restore import restore_directory
 from coordinator.operations import scheduled_backups
 from coordinator.storage import backup, backup_space

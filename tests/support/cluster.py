@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from coordinator.all_domains import DOMAINS
+from coordinator.api.admission.settings import Limits
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
+from coordinator.compat.etcd_apis import add_etcd_apis
 from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
-from coordinator.server.etcd_apis import add_etcd_apis
 from coordinator.server.server import Server, listen
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.support import production

@@ -12,14 +12,14 @@ from typing import Any
 
 from websockets.asyncio.client import connect
 
+from coordinator.api.admission.settings import Limits
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
+from coordinator.compat.etcd_apis import add_etcd_apis
 from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.clients.connected_clients import GOODBYE_MS
 from coordinator.node.node import Node
-from coordinator.server.etcd_apis import add_etcd_apis
 from coordinator.server.server import Server, listen, listen_for_probes
 from coordinator.server.serving import Serving
 from coordinator_sdk.protocol.codec import MSGPACK, Codec

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from coordinator.net.peers.frames import FrameReader, Kind
 from coordinator.net.peers.hello import decode_hello
-from coordinator.node.membership.initial_cluster import InitialCluster
+from coordinator.node.bootstrap.initial_cluster import InitialCluster
 from coordinator_sdk.testing import ClusterProcess
 from coordinator_sdk.trust import dialling_context
 from tests.support import production

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.limits.untrusted import admit_size, wait_for_turn
+from coordinator.api.admission.untrusted import admit_size, wait_for_turn
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:

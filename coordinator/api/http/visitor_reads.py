@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 
 from fastapi import Request, Response
 
+from coordinator.api.admission.large_changes import SMALL_BYTES
+from coordinator.api.admission.untrusted import untrusted_account, wait_for_turn
 from coordinator.api.http.credentials import transport_of
-from coordinator.api.limits.large_changes import SMALL_BYTES
-from coordinator.api.limits.untrusted import untrusted_account, wait_for_turn
 from coordinator.api.login.caller import Caller
 
 

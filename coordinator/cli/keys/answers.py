@@ -34,7 +34,7 @@ def show(context: Context, client: Client, response: Response) -> None:
 def _encoded(response: Response, head: Mapping[str, int]) -> bytes:
     """Encode a result as etcd's protobuf message."""
     # Imported here: building the message classes is slow, and protobuf is rarely used.
-    from coordinator.server.etcd.messages import translate
+    from coordinator.compat.etcd_v3.messages import translate
 
     if isinstance(response, PutResult):
         message = translate.put_response(response)

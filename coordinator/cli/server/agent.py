@@ -20,8 +20,8 @@ from coordinator.config import ConfigError
 if TYPE_CHECKING:
     import argparse
 
-    from coordinator.agent.address import HostAddress
-    from coordinator.agent.settings import Settings
+    from coordinator.compat.consul_agent.address import HostAddress
+    from coordinator.compat.consul_agent.settings import Settings
 
 SESSION_TTL_RANGE: Final = (2.0, 3600.0)
 logger = logging.getLogger("coordinator")
@@ -79,8 +79,8 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
     Raises:
         ConfigError: A flag is invalid.
     """
-    from coordinator.agent.settings import Settings
     from coordinator.api.checks import check_name
+    from coordinator.compat.consul_agent.settings import Settings
     from coordinator_sdk.client import endpoints_of, namespace_of
     from coordinator_sdk.credentials import tls_of
     from coordinator_sdk.errors import InvalidRequest
@@ -143,7 +143,7 @@ def _session_ttl(text: str) -> float:
 
 
 def _host_address(given: str, urls: tuple[str, ...]) -> HostAddress:
-    from coordinator.agent.address import HostAddress, address_facing
+    from coordinator.compat.consul_agent.address import HostAddress, address_facing
     from coordinator_sdk.protocol.services import is_wildcard
 
     if is_wildcard(given):
@@ -165,9 +165,9 @@ async def run(settings: Settings, stop: asyncio.Event) -> int:
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload.set)
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, leave.set)
 
-    from coordinator.agent import program
-    from coordinator.agent.errors import CannotStart
-    from coordinator.agent.http.server import CONNECTIONS_MAX
+    from coordinator.compat.consul_agent import program
+    from coordinator.compat.consul_agent.errors import CannotStart
+    from coordinator.compat.consul_agent.http.server import CONNECTIONS_MAX
     from coordinator_sdk.errors import InvalidRequest
 
     log_lines.configure("info", "text")

@@ -14,7 +14,7 @@ OWN_FILES: Final = 1536
 """Descriptors reserved for everything but admitted clients.
 
 These are the log, the state database, peers, and connections that are rejected or not yet admitted,
-which `coordinator.api.limits.settings.limits_of` bounds.
+which `coordinator.api.admission.settings.limits_of` bounds.
 """
 OWN_FILES_MIN: Final = 96
 """The smallest reserve, including the connections kept for this machine and for root."""

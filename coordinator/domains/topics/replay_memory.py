@@ -11,13 +11,13 @@ import asyncio
 from collections import Counter
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from coordinator.api.limits.stream_memory import VISITOR_HINT
+from coordinator.api.admission.stream_memory import VISITOR_HINT
 from coordinator_sdk.errors import Exhausted
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.api.limits.settings import Limits
+    from coordinator.api.admission.settings import Limits
     from coordinator.domains.topics.fanout import LiveSubscription
 
 POSITION_BYTES: Final = 256

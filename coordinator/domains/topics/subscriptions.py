@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
-from coordinator.api.limits.untrusted import untrusted_account
+from coordinator.api.admission.untrusted import untrusted_account
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
 from coordinator.api.session_end import SessionEndWatch
@@ -43,8 +43,8 @@ from coordinator_sdk.protocol.topics import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from coordinator.api.admission.settings import Limits
     from coordinator.api.connection import Connection
-    from coordinator.api.limits.settings import Limits
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import Watcher
     from coordinator.state.permissions.rules import Requester

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from uvicorn.config import Config as UvicornConfig
     from uvicorn.server import ServerState
 
-    from coordinator.api.limits.settings import Limits
+    from coordinator.api.admission.settings import Limits
 
 CLOSE_GRACE_SECONDS = 1.0
 """How long the other end may take to close."""

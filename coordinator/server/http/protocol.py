@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.http.flow_control import FlowControl
 
+from coordinator.api.admission.untrusted import untrusted_account
 from coordinator.api.http.credentials import credential_of, origin_of
 from coordinator.api.http.errors import raw_error_response
-from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
     from uvicorn.server import ServerState
 
-    from coordinator.api.limits.connection_slots import ConnectionSlot
+    from coordinator.api.admission.connection_slots import ConnectionSlot
     from coordinator.server.serving import Serving
 
 UNTRUSTED_PIPELINE_MAX = 64

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
-from coordinator.api.limits.untrusted import untrusted_account
+from coordinator.api.admission.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
 from coordinator.server.websocket.handshake import free_core
 

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta, Raw, Struct
 
-from coordinator.api.limits.untrusted import too_large
+from coordinator.api.admission.untrusted import too_large
 from coordinator.server.websocket.pieces import WHOLE_REQUESTS, RawFrame
 
 _Id = Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]

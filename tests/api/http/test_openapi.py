@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from coordinator.all_domains import apis
 from coordinator.api.http.description import CORE_TAGS
-from coordinator.domains.latches.api import API as LATCHES
+from coordinator.recipes.latches.api import API as LATCHES
 from coordinator.server.http.pages import page_folder
 from tests.support.member import Running, running
 

@@ -18,7 +18,7 @@ from coordinator.api.login.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Reauthenticate
 from tests.api.credentials.keys import private_pem, rsa_key, token
-from tests.server.etcd.client import connected
+from tests.compat.etcd_v3.client import connected
 from tests.support.users import KEYS, Guarded, guarded
 
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from coordinator.all_domains import DOMAINS, apis
-from coordinator.node.membership.bootstrap import Origin
+from coordinator.node.bootstrap.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator_sdk import Client

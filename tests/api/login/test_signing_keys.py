@@ -18,8 +18,8 @@ from coordinator.api.login.authentication import now_ms
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.external_issuers import ExternalIssuer
 from coordinator.api.login.credentials.reloader import REFRESH_MS
+from coordinator.compat.etcd_v3 import authorization
 from coordinator.config.issuers import IssuerSettings
-from coordinator.server.etcd import authorization
 from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator_sdk import Client, Password
 from coordinator_sdk.protocol.auth import Reauthenticate

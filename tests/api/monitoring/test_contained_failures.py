@@ -8,15 +8,15 @@ from dataclasses import replace
 import pytest
 
 from coordinator.api.login.caller import Caller
-from coordinator.domains.limits.refills import Refills
 from coordinator.domains.locks.stuck import StuckLocks
-from coordinator.domains.schedules import due_runs
 from coordinator.domains.services import probing
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers.feed import FollowedGroup
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.totals import TopicTally
 from coordinator.node.faults.serving import Cause
+from coordinator.recipes.rate_limits.refills import Refills
+from coordinator.recipes.schedules import due_runs
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine import machine as machine_module
 from coordinator.testing import EmbeddedMember

@@ -9,7 +9,7 @@ from typing import Any
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from tests.bench.growth.calls import AT_ONCE, Call, Sizes, do_all
-from tests.server.etcd.client import Grpc, Stream, connected
+from tests.compat.etcd_v3.client import Grpc, Stream, connected
 
 PUTS_PER_TXN = 128
 KV, LEASE, WATCH = "/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Watch/"

@@ -9,7 +9,7 @@ import httpx
 
 from coordinator_sdk import NotServed, user_topic
 from coordinator_sdk.testing import free_port
-from tests.agent.process import AgentProcess
+from tests.compat.consul_agent.process import AgentProcess
 from tests.docs.outage.site import Site, accepts
 from tests.docs.programs import run
 from tests.drill.production.workload import UNDICI

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.limits.settings import Limits
+from coordinator.api.admission.settings import Limits
 from coordinator_sdk.errors import Compacted, Exhausted, FutureRevision, InvalidRequest
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.admission.settings import Limits
 from coordinator.api.grants import NewGrants
-from coordinator.api.limits.settings import Limits
 from coordinator.domains.locks import model
 from coordinator_sdk.errors import Exhausted, InvalidRequest, NoLeader
 from coordinator_sdk.protocol.kv import Guard

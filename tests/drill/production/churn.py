@@ -20,8 +20,8 @@ from websockets.asyncio.client import connect
 
 from coordinator_sdk import TLS, AcquireTimeout, ApiKey, Client
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
+from tests.compat.etcd_v3 import client as grpc
 from tests.drill.production.machines import Site
-from tests.server.etcd import client as grpc
 from tests.support.named import NamedSocket
 from tests.support.raw_clients import Raw
 from tests.support.waiting import PATIENCE_SECONDS

@@ -13,7 +13,7 @@ from typing import Any
 
 from websockets.exceptions import WebSocketException
 
-from coordinator.api.limits.settings import Limits
+from coordinator.api.admission.settings import Limits
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
 from tests.drill.fuzz.scenario import Memory
 from tests.drill.visitors.front_ends import Endpoint, bearer

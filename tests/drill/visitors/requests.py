@@ -8,13 +8,13 @@ from typing import Any
 
 import msgspec
 
-from coordinator.api.item_limits import MAP_MAX
-from coordinator.api.limits.untrusted import (
+from coordinator.api.admission.untrusted import (
     ANY_REQUEST_BYTES,
     LOGIN_BYTES,
     VISITOR_POSITIONS,
     VISITOR_READ_BYTES,
 )
+from coordinator.api.item_limits import MAP_MAX
 from coordinator.config import Config
 from coordinator.net.grpc.classes import varint
 from coordinator.server.websocket.pieces import WHOLE_REQUESTS

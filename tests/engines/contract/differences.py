@@ -36,7 +36,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/operations/test_pre_stop.py::test_a_member_that_is_sending": NO_MAJORITY,
     "tests/operations/test_pre_stop.py::test_a_refused_stop": NO_MAJORITY,
     "tests/operations/test_pre_stop.py::test_an_interrupted_caller": NO_MAJORITY,
-    "tests/domains/schedules/test_findings.py": SKIPS_TIME,
+    "tests/recipes/schedules/test_findings.py": SKIPS_TIME,
     "tests/domains/services/test_findings.py": SKIPS_TIME,
     "tests/domains/topics/test_consumer_findings.py": SKIPS_TIME,
     "tests/operations/test_backups.py::test_a_member_that_is_cut_off": NO_PEERS,
@@ -50,7 +50,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/api/test_state_divergence.py": BEGINS_ANEW,
     "tests/operations/test_health.py::test_a_leaderless_member_is_live_but_not_ready": NO_PEERS,
     "tests/api/test_no_leader.py": NO_PEERS,
-    "tests/api/limits/test_large_changes.py::"
+    "tests/api/admission/test_large_changes.py::"
     "test_every_protocol_pauses_while_the_budget_is_full": SIZE,
     "tests/server/http/test_protocol.py::test_a_client_that_never_reads_is_disconnected": SIZE,
     "tests/api/login/test_cluster_logout.py::"
@@ -60,7 +60,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/api/login/test_cluster_logout.py::"
     "test_a_cut_off_member_serves_only_serializable_reads_after_a_logout": NO_PEERS,
     "tests/api/login/test_restored.py": NO_LOG,
-    "tests/api/limits/test_slow_clients.py::test_large_reads_pause_until_the_client_reads": SIZE,
+    "tests/api/admission/test_slow_clients.py::test_large_reads_pause_until_the_client_reads": SIZE,
     "tests/operations/test_status_feed.py::"
     "test_a_follower_reports_the_status_of_all_members": NO_LEADER,
     "tests/operations/test_status_feed.py::test_a_leader_change_is_in_the_next_sample": NO_LEADER,
@@ -70,16 +70,19 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/domains/services/test_targets.py::test_targets_are_served_without_a_leader": NO_PEERS,
     "tests/domains/topics/test_signals_across_members.py::"
     "test_signals_and_requests_survive_a_lost_member": NO_PEERS,
-    "tests/server/etcd/test_server_metrics.py::"
+    "tests/compat/etcd_v3/test_server_metrics.py::"
     "test_etcds_alerts_and_dashboards_have_data": NO_PEERS,
-    "tests/server/etcd/test_service_records.py::"
+    "tests/compat/etcd_v3/test_service_records.py::"
     "test_dns_records_are_served_without_a_leader": NO_PEERS,
-    "tests/server/etcd/test_services.py::test_a_learner_is_added_updated_and_removed": NO_MEMBERS,
-    "tests/server/etcd/test_gateway.py::test_large_responses_arrive_complete": SIZE,
-    "tests/server/etcd/http2/test_http2.py::test_a_client_that_never_reads_is_disconnected": SIZE,
-    "tests/server/etcd/http2/test_http2.py::test_a_reading_client_gets_responses_of_any_size": SIZE,
-    "tests/server/etcd/test_no_leader.py": NO_PEERS,
-    "tests/server/etcd/test_kv.py::test_large_requests_have_a_limit": SIZE,
+    "tests/compat/etcd_v3/test_services.py::"
+    "test_a_learner_is_added_updated_and_removed": NO_MEMBERS,
+    "tests/compat/etcd_v3/test_gateway.py::test_large_responses_arrive_complete": SIZE,
+    "tests/compat/etcd_v3/http2/test_http2.py::"
+    "test_a_client_that_never_reads_is_disconnected": SIZE,
+    "tests/compat/etcd_v3/http2/test_http2.py::"
+    "test_a_reading_client_gets_responses_of_any_size": SIZE,
+    "tests/compat/etcd_v3/test_no_leader.py": NO_PEERS,
+    "tests/compat/etcd_v3/test_kv.py::test_large_requests_have_a_limit": SIZE,
     "tests/sdk/test_config.py::test_the_archive_is_bounded_and_deleted_with_its_document": SIZE,
     "tests/sdk/test_config.py::test_the_archive_takes_what_fits_into_a_request": SIZE,
     "tests/sdk/topics/test_signals.py::test_not_served_waits_for_a_member": SILENT,

@@ -15,8 +15,12 @@ from tests.engines.contract import differences
 RAFT: Final = "raft"
 PORTABLE: Final = (
     "tests/api/",
+    "tests/compat/bootstrap_tokens/",
+    "tests/compat/etcd_v2/",
+    "tests/compat/etcd_v3/",
     "tests/domains/",
     "tests/operations/",
+    "tests/recipes/",
     "tests/sdk/grants/",
     "tests/sdk/instances/",
     "tests/sdk/topics/",

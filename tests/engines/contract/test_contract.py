@@ -9,8 +9,8 @@ import pytest
 from tests.engines.contract.differences import DIFFERENCES
 
 CHOICE = (
-    "tests/server/etcd/test_leases.py",
-    "tests/api/limits/test_session_quota.py",
+    "tests/compat/etcd_v3/test_leases.py",
+    "tests/api/admission/test_session_quota.py",
     "tests/api/test_retries.py",
 )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.server.etcd.client import Grpc
+from tests.compat.etcd_v3.client import Grpc
 
 PREFIX = "/ours/"
 RIGHTS = {"key": PREFIX.encode(), "range_end": b"/ours0"}

@@ -24,8 +24,8 @@ from coordinator.engines.shared.core.ports import (
     LogUnreachable,
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_cluster, etcd_program, running_etcd
+from tests.compat.etcd_v3.client import Refused, connected
 from tests.engines.shared_core.batches import fill, insist, read
-from tests.server.etcd.client import Refused, connected
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]

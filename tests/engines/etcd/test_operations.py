@@ -10,9 +10,9 @@ import pytest
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.compat.etcd import DEBIAN, PYPI, EtcdServer, etcd_program, running_etcd
+from tests.compat.etcd_v3.client import connected
 from tests.engines.etcd.administrator import Administrator
 from tests.engines.etcd.logs import log_on
-from tests.server.etcd.client import connected
 from tests.support.processes import START_SECONDS, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]

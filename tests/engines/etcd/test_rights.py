@@ -18,8 +18,8 @@ from coordinator.engines.shared.core.ports import (
     SnapshotManifest,
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
+from tests.compat.etcd_v3.client import connected
 from tests.engines.etcd.administrator import PREFIX, Administrator
-from tests.server.etcd.client import connected
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),

@@ -15,8 +15,8 @@ from coordinator.engines.etcd.log import EtcdLog
 from coordinator.engines.etcd.settings import tls_context
 from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
+from tests.compat.etcd_v3.client import connected
 from tests.engines.shared_core.batches import insist
-from tests.server.etcd.client import connected
 from tests.support.certificates import Authority
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]

@@ -12,8 +12,8 @@ import pytest
 from coordinator.all_domains import DOMAINS
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.engine import RaftEngine
+from coordinator.node.bootstrap.bootstrap import Origin
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
-from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.storage.errors import (
     DirectoryForeign,

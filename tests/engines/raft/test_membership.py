@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from coordinator.engines.raft.membership_changes import CAUGHT_UP_ENTRIES, Membership
+from coordinator.node.bootstrap.bootstrap import publication
 from coordinator.node.cluster_view import MemberRemoved, MembershipEnded
-from coordinator.node.membership.bootstrap import publication
 from coordinator.state.machine.machine import Machine
 from coordinator.storage.identity import MemberIdentity
 from coordinator.wire.command import FORMAT, MemberPublish

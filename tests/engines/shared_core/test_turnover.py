@@ -3,8 +3,8 @@
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.domains.latches import model as latches
 from coordinator.engines.shared.core.liveness import ALIVE_MS, GONE_MS, HELLO_MS
+from coordinator.recipes.latches import model as latches
 from coordinator.replica.expiry.deadlines import GRACE_MS
 from coordinator.wire.command import MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant

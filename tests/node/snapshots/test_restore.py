@@ -17,8 +17,8 @@ from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
 from coordinator.engines.raft.boot import boot
 from coordinator.engines.raft.engine import RaftEngine
+from coordinator.node.bootstrap.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.environment import SystemEnvironment
-from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.node import Node
 from coordinator.node.snapshots import restore as restore_module
 from coordinator.node.snapshots.restore import (

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.all_domains import DOMAINS
-from coordinator.node.membership.bootstrap import Origin
+from coordinator.node.bootstrap.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import restore_directory

@@ -8,7 +8,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from coordinator.api.limits.settings import Limits
+from coordinator.api.admission.settings import Limits
 from coordinator.server.websocket.handshake import frame_head
 from coordinator_sdk import Client
 from tests.sdk.connection.slow_members import Member, play

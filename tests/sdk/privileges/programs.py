@@ -24,8 +24,8 @@ from coordinator_sdk.services._registration import register_request
 from coordinator_sdk.sessions import IDLE_SESSIONS_MAX
 from coordinator_sdk.topics._pruning import POSITIONS_UNCHECKED_MAX
 from coordinator_sdk.web._shared_registration import SharedRegistration
-from tests.agent.process import AgentProcess
 from tests.api.people import ROOT
+from tests.compat.consul_agent.process import AgentProcess
 from tests.sdk.privileges.scene import NAME, NAMESPACE, USER, Scene
 from tests.support import nodejs
 from tests.support.users import PASSWORD

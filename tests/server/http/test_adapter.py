@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 from coordinator_sdk.testing import running
-from tests.agent.process import AgentProcess
+from tests.compat.consul_agent.process import AgentProcess
 from tests.support.member import Running
 from tests.support.raw_clients import Raw
 

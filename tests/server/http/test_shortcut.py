@@ -16,9 +16,9 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
+from coordinator.api.admission.connection_slots import ConnectionSlot
 from coordinator.api.http import list_reads
 from coordinator.api.http.conversion import to_json
-from coordinator.api.limits.connection_slots import ConnectionSlot
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.domains.services.api import API

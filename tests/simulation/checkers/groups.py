@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from coordinator.domains.groups.model import GroupRecord, MemberTicket, decode_group, decode_place
+from coordinator.recipes.groups.model import GroupRecord, MemberTicket, decode_group, decode_place
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.groups import GroupArrive

@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from coordinator.domains.jobs import model
+from coordinator.recipes.jobs import model
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.jobs import JobFinish, JobStart

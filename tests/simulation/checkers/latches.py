@@ -7,7 +7,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from coordinator.domains.latches.model import LatchRecord, decode_latch
+from coordinator.recipes.latches.model import LatchRecord, decode_latch
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.latches import LatchArrive

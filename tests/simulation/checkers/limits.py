@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.domains.limits.budgets import decode_budget
+from coordinator.recipes.rate_limits.budgets import decode_budget
 from coordinator.state.grants.grant_records import decode_permit_holder
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from coordinator.domains.schedules.commands import PASSED_OVER
-from coordinator.domains.schedules.model import CONFIRMS, ScheduleRecord, decode, decode_run
+from coordinator.recipes.schedules.commands import PASSED_OVER
+from coordinator.recipes.schedules.model import CONFIRMS, ScheduleRecord, decode, decode_run
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from coordinator.domains.groups import model
+from coordinator.recipes.groups import model
 from coordinator_sdk.protocol.groups import RESERVE, GroupArrive, GroupJoin, GroupLeave
 from coordinator_sdk.protocol.kv import Guard, Put
 from tests.simulation.checkers.groups import WRITTEN

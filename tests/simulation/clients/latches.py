@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.domains.latches import model
+from coordinator.recipes.latches import model
 from coordinator_sdk.protocol.latches import LatchArrive, LatchReset
 from tests.simulation.checkers.latches import LatchWait
 from tests.simulation.client import Client, Refused

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from coordinator.domains.limits.budgets import BUDGETS
+from coordinator.recipes.rate_limits.budgets import BUDGETS
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
     LimitCharge,

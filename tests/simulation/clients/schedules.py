@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator.domains.schedules import model
+from coordinator.recipes.schedules import model
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.errors import GuardFailed
 from coordinator_sdk.protocol.kv import Guard, Put

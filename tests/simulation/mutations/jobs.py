@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.domains.jobs.model import RUNNERS
+from coordinator.recipes.jobs.model import RUNNERS
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotHeld
 from coordinator_sdk.protocol.jobs import PENDING

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.domains.latches.model import LatchRecord
+from coordinator.recipes.latches.model import LatchRecord
 
 
 def count_every_arrival(has_arrived: Any) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.domains.limits.budgets import BudgetQueue, LimitRecord
+from coordinator.recipes.rate_limits.budgets import BudgetQueue, LimitRecord
 
 
 def count_on_with_another_clock(refill: Any) -> Any:

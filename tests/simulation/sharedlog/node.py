@@ -9,8 +9,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
 from coordinator.all_domains import DOMAINS
-from coordinator.domains.limits.refills import Refills
-from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.shared.cluster_view import PUBLISH_MS
 from coordinator.engines.shared.core.appending import AppendBatch
@@ -26,6 +24,8 @@ from coordinator.engines.shared.core.ports import (
 from coordinator.node.loop import TurnLoop
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
+from coordinator.recipes.rate_limits.refills import Refills
+from coordinator.recipes.schedules.due_runs import DueRuns
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.replica.replica import Replica
 from coordinator.storage.stream import read_header, read_snapshot

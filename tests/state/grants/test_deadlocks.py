@@ -15,8 +15,8 @@ from coordinator.domains.elections.commands import DOMAIN as ELECTIONS
 from coordinator.domains.elections.model import ELECTIONS as ELECTION_QUEUE
 from coordinator.domains.locks.commands import DOMAIN as LOCKS
 from coordinator.domains.locks.model import LOCKS as LOCK_QUEUE
-from coordinator.domains.semaphores.commands import DOMAIN as SEMAPHORES
-from coordinator.domains.semaphores.model import SEMAPHORES as SEMAPHORE_QUEUE
+from coordinator.recipes.semaphores.commands import DOMAIN as SEMAPHORES
+from coordinator.recipes.semaphores.model import SEMAPHORES as SEMAPHORE_QUEUE
 from coordinator.state.grants import deadlocks
 from coordinator.state.sessions import records
 from coordinator_sdk.errors import WouldDeadlock

@@ -9,7 +9,7 @@ import pytest
 
 from coordinator.domains.elections.commands import DOMAIN as ELECTIONS
 from coordinator.domains.locks.commands import DOMAIN as LOCKS
-from coordinator.domains.semaphores.commands import DOMAIN as SEMAPHORES
+from coordinator.recipes.semaphores.commands import DOMAIN as SEMAPHORES
 from coordinator.state.grants.grant_records import HEAD_WAITERS
 from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import WouldDeadlock

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from coordinator.all_domains import DOMAINS
-from coordinator.domains.schedules import model
-from coordinator.domains.schedules.commands import ScheduleDue
 from coordinator.domains.topics.consumers import backlog, holding, records
 from coordinator.domains.topics.consumers.open_group import OVERFLOW_RETRY_MS
+from coordinator.recipes.schedules import model
+from coordinator.recipes.schedules.commands import ScheduleDue
 from coordinator.state import growth
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
 from coordinator.state.machine import bounds

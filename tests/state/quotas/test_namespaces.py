@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 
 from coordinator.api.reading import NowView
-from coordinator.domains.schedules import model as schedules
 from coordinator.domains.topics.consumers import deferred
 from coordinator.domains.topics.consumers.open_group import LETTERS_PER_ENTRY, OVERFLOW_RETRY_MS
 from coordinator.domains.topics.consumers.records import group_record, is_stopped
 from coordinator.domains.topics.model import read_topic
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
+from coordinator.recipes.schedules import model as schedules
 from coordinator.state.quotas.accounts import KIND_ALLOWANCE_SHARE, Account
 from coordinator.wire import features
 from coordinator.wire.quota_limits import ALLOWANCE_BYTES_MIN

@@ -1,1 +1,0 @@
-"""Limits on the resources that each client, user and address may use."""

@@ -1,1 +1,0 @@
-"""Discovery: how the first members of a new cluster find each other."""

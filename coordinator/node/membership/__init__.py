@@ -1,1 +1,0 @@
-"""Cluster membership: bootstrapping, joining, and adding and removing members."""
