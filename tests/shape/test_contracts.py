@@ -28,7 +28,7 @@ MODULES = [
     "coordinator/state/growth.py",
     *(f"coordinator/engines/{folder}/__init__.py" for folder in ENGINES),
     "coordinator/net/grpc/__init__.py",
-    "coordinator/server/etcd/__init__.py",
+    "coordinator/compat/etcd_v3/__init__.py",
     "coordinator/storage/state.py",
     "coordinator/raft/core.py",
     "coordinator/api/routes.py",
@@ -37,10 +37,15 @@ MODULES = [
         for domain in ("locks", "services")
         for module in ("__init__", "model", "commands", "api")
     ),
-    "coordinator/server/etcd/errors.py",
-    "coordinator/server/etcd/messages/__init__.py",
-    "coordinator/server/etcd/http2/__init__.py",
-    *(f"coordinator/server/etcd/http2/{module}.py" for module in ("grpc_responses", "headers")),
+    *(
+        f"coordinator/{domain}/{module}.py"
+        for domain in ("recipes/jobs", "compat/bootstrap_tokens")
+        for module in ("__init__", "model", "commands")
+    ),
+    "coordinator/compat/etcd_v3/errors.py",
+    "coordinator/compat/etcd_v3/messages/__init__.py",
+    "coordinator/compat/etcd_v3/http2/__init__.py",
+    *(f"coordinator/compat/etcd_v3/http2/{module}.py" for module in ("grpc_responses", "headers")),
     "sdk/coordinator_sdk/errors.py",
     "sdk/coordinator_sdk/client.py",
     "sdk/coordinator_sdk/protocol/__init__.py",
@@ -111,6 +116,10 @@ def test_a_clean_skeleton_keeps_every_import_contract(tmp_path: Path) -> None:
             "import coordinator.domains.services.model",
             "never imports another domain",
         ),
+        ("coordinator/recipes/jobs/model.py", "import os", "core is pure"),
+        ("coordinator/app/__init__.py", "import coordinator.recipes.jobs", "Only the wiring"),
+        ("coordinator/app/__init__.py", "import coordinator.compat.etcd_v3", "Only the wiring"),
+        ("coordinator/server/serving.py", "import coordinator.recipes.jobs", "Only the wiring"),
         ("coordinator/node/loop.py", "import sqlalchemy", "SQLAlchemy stays"),
         ("sdk/coordinator_sdk/client.py", "import coordinator.wire", "SDK knows nothing"),
     ],
