@@ -73,11 +73,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
         (r"^_COMMAND_MODULES = [^)]*", "    widgets,\n"),
     ),
     "coordinator/cli/domain_commands.py": (
-        (
-            r"^from coordinator\.cli\.domains import (?:\([^)]*\)|[^(\n]*)\n",
-            "from coordinator.cli.domains import widget\n",
-        ),
-        (r'^    "discovery": discovery,\n', '    "widgets": widget,\n'),
+        (r'^    "limit": "limits",\n', '    "widget": "widgets",\n'),
     ),
     "coordinator/cli/examples.py": ((r"^(?=discovery new)", EXAMPLES),),
     "sdk/coordinator_sdk/protocol/auth.py": (

@@ -1,6 +1,6 @@
 """Command lines: `coordinator`, the server, and `coordctl`, the client.
 
-`launch` starts the server programs. `serve` is the command line of ``coordinator``, and `etcd` is
+`launch` starts the programs. `serve` is the command line of ``coordinator``, and `etcd` is
 that of ``coordinator-etcd``.
 
 ``coordctl`` uses the SDK like any other client. The subpackages declare its commands with the

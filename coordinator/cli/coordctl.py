@@ -15,32 +15,15 @@ import signal
 import sys
 import traceback
 from contextlib import contextmanager
+from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
 from coordinator.cli import completion, errors, examples, ignored_flags, output, past
-from coordinator.cli.access import api_key, auth, blame, certs, role, role_rule, user
-from coordinator.cli.cluster import (
-    check,
-    doctor,
-    drain,
-    endpoint,
-    maintenance,
-    member,
-    mirror,
-    monitoring,
-    namespace,
-    quota,
-    snapshot,
-    top,
-    upgrade,
-)
 from coordinator.cli.command import CommandSet, Context, Parser
-from coordinator.cli.domain_commands import DOMAIN_COMMANDS
-from coordinator.cli.domains import config, consumer, run, session
+from coordinator.cli.domain_commands import NOUNS
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.global_flags import context_of
-from coordinator.cli.keys import kv, lease, txn, watch
 from coordinator.storage.errors import StorageError
 from coordinator_sdk import CoordinatorError
 from coordinator_sdk.client import namespace_of
@@ -48,7 +31,6 @@ from coordinator_sdk.protocol.cluster import PROTOCOL_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
-    from types import ModuleType
 
 PROGRAM = "coordctl"
 NOTICE_SECONDS = 2.0
@@ -57,33 +39,35 @@ EPILOG = (
     "--endpoints. COORDINATOR_ENDPOINTS and etcdctl's environment variables are also read."
 )
 
-_CORE_COMMANDS: Final = [
-    DOMAIN_COMMANDS[domain] for domain in ("services", "locks", "elections", "topics")
-]
-SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
-    "services, locks, elections and topics": (*_CORE_COMMANDS, consumer, run),
-    "keys": (kv, watch, txn, lease),
-    "other primitives": (
-        *(module for module in DOMAIN_COMMANDS.values() if module not in _CORE_COMMANDS),
-        *(config, session),
-    ),
-    "cluster operations": (
-        *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),
-        *(check, mirror),
-    ),
-    "teams, access control and audit": (
-        namespace,
-        quota,
-        auth,
-        user,
-        role,
-        role_rule,
-        api_key,
-        certs,
-        blame,
-    ),
+_MAIN_NOUNS: Final = ("service", "lock", "election", "topic")
+_OTHER_NOUNS: Final = [noun for noun in NOUNS if noun not in _MAIN_NOUNS]
+SECTIONS: Final[Mapping[str, Mapping[str, Sequence[str]]]] = {
+    "services, locks, elections and topics": {"domains": (*_MAIN_NOUNS, "consumer", "run")},
+    "keys": {"keys": ("kv", "watch", "txn", "lease")},
+    "other primitives": {"domains": (*_OTHER_NOUNS, "config", "session")},
+    "cluster operations": {
+        "cluster": (
+            *("doctor", "monitoring", "top", "endpoint", "member", "drain", "snapshot"),
+            *("upgrade", "maintenance", "check", "mirror"),
+        )
+    },
+    "teams, access control and audit": {
+        "cluster": ("namespace", "quota"),
+        "access": ("auth", "user", "role", "role_rule", "api_key", "certs", "blame"),
+    },
 }
-"""The commands, in the order of the help."""
+"""The modules that declare commands, by section and package, in the order of the help."""
+_MODULE_OF: Final = {
+    **dict.fromkeys(("put", "get", "del"), "kv"),
+    **dict.fromkeys(("events", "metrics"), "monitoring"),
+    **dict.fromkeys(("compaction", "alarm", "defrag"), "maintenance"),
+    "elect": "election",
+    "once": "job",
+    "move-leader": "member",
+    "hand-over": "drain",
+    "make-mirror": "mirror",
+}
+"""The module of each command that is not named after it."""
 
 
 def build_parser(words: Sequence[str] = ()) -> Parser:
@@ -96,11 +80,16 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
     )
     parser.add_argument("--version", action="version", version=f"{PROGRAM} {__version__}")
     parser.lacks_globals = True
-    command_set = CommandSet(parser, parser.command_of(words))
-    for title, modules in SECTIONS.items():
+    command = parser.command_of(words)
+    command_set = CommandSet(parser, command)
+    # Importing all modules would take longer than most commands do.
+    wanted = _MODULE_OF.get(command, command.replace("-", "_"))
+    for title, packages in SECTIONS.items():
         command_set.section(title)
-        for module in modules:
-            module.add(command_set)
+        for package, modules in packages.items():
+            for module in modules:
+                if wanted in ("", module):
+                    import_module(f"coordinator.cli.{package}.{module}").add(command_set)
     command_set.section("other commands")
     past.add(command_set, build_parser)
     completion.add(command_set, build_parser)

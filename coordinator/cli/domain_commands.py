@@ -1,41 +1,20 @@
-"""The commands of each domain; a noun is the name of its module, such as ``lock``."""
+"""The noun of each domain, such as ``lock``, which is also the module of its commands."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from coordinator.cli.domains import (
-    discovery,
-    election,
-    group,
-    job,
-    latch,
-    limit,
-    lock,
-    schedule,
-    semaphore,
-    service,
-    topic,
-)
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from types import ModuleType
-
-DOMAIN_COMMANDS: Final[Mapping[str, ModuleType]] = {
-    "locks": lock,
-    "semaphores": semaphore,
-    "services": service,
-    "topics": topic,
-    "elections": election,
-    "jobs": job,
-    "groups": group,
-    "latches": latch,
-    "schedules": schedule,
-    "discovery": discovery,
-    "limits": limit,
-}
 NOUNS: Final = {
-    module.__name__.rpartition(".")[2]: domain for domain, module in DOMAIN_COMMANDS.items()
+    "service": "services",
+    "lock": "locks",
+    "election": "elections",
+    "topic": "topics",
+    "semaphore": "semaphores",
+    "job": "jobs",
+    "group": "groups",
+    "latch": "latches",
+    "schedule": "schedules",
+    "discovery": "discovery",
+    "limit": "limits",
 }
-"""The domain of each noun."""
+"""The domain of each noun, in the order of the help."""

@@ -1,7 +1,8 @@
-"""The entry points of the server programs, which ignore SIGHUP before their slow imports."""
+"""The entry points of the programs. The servers ignore SIGHUP before their slow imports."""
 
 from __future__ import annotations
 
+import gc
 import signal
 import sys
 
@@ -28,4 +29,14 @@ def coordinator_etcd() -> int:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     from coordinator.cli.etcd import main
 
+    return main()
+
+
+def coordctl() -> int:
+    """Run ``coordctl``, and return its exit status."""
+    gc.disable()  # Modules are no garbage, and scanning them takes a tenth of a short command.
+    from coordinator.cli.coordctl import main
+
+    gc.freeze()
+    gc.enable()
     return main()

@@ -6,7 +6,6 @@ import argparse
 import re
 
 from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
-from coordinator.config import values
 from coordinator.durations import parse_seconds
 from coordinator_sdk.files import text_of
 
@@ -39,6 +38,8 @@ def integer(text: str) -> int:
 
 def size_bytes(text: str) -> int:
     """Parse a size such as ``1048576`` or ``100MiB``."""
+    from coordinator.config import values  # Slow to import: it loads the server's settings.
+
     try:
         return integer(str(values.size_bytes(text)))
     except ValueError as error:

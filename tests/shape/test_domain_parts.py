@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from coordinator.all_domains import DOMAINS
-from coordinator.cli.domain_commands import DOMAIN_COMMANDS
+from coordinator.cli.domain_commands import NOUNS
 from tests.shape.domain_parts import MAIN_FEATURES, folder_of, parts
 from tests.shape.source import ROOT, Source, sources
 
@@ -57,7 +57,7 @@ def test_only_the_main_features_are_in_domains() -> None:
 def test_every_domain_has_all_its_parts() -> None:
     """Every domain has model, commands, routes, recipe, protocol, tests, page, panel and a noun."""
     assert [line for name in listed() for line in missing(ROOT, name)] == []
-    assert set(DOMAIN_COMMANDS) == set(listed())
+    assert set(NOUNS.values()) == set(listed())
 
 
 def test_a_missing_part_is_named(tmp_path: Path) -> None:

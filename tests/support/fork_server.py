@@ -151,13 +151,14 @@ if __name__ == "__main__":
         _serve(socket.socket(fileno=os.dup(0)))
         sys.path[:0] = os.environ["PYTHONPATH"].split(os.pathsep)
     elif sys.argv[1] == "coordinator":
-        importlib.import_module("coordinator.cli.coordctl")  # For restores, which need both.
+        importlib.import_module("coordinator.cli.coordctl").build_parser()  # Restores need both.
     if sys.argv[1] == "coordinator":
         main = _load_server()
         _serve(socket.socket(fileno=os.dup(0)))
     else:
         from coordinator.cli import coordctl
 
+        coordctl.build_parser()  # This imports all commands.
         main = coordctl.main
         _serve(socket.socket(fileno=os.dup(0)))
         __file__ = coordctl.__file__  # The SDK names a client after the main file.
