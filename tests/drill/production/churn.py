@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import itertools
 import json
 import ssl
 import uuid
@@ -30,6 +31,8 @@ USER = NAMESPACE = "churn"
 QUIET_GROUP = "quiet"
 ROUNDS_PER_MEMBER = 3
 """How many rounds run at the same time on each member."""
+TOPICS = 100
+"""A deleted topic's name is kept for a day, so ever new ones would grow during the whole soak."""
 LOCK = "/v3lockpb.Lock/Lock"
 
 
@@ -43,6 +46,7 @@ class Round:
     certificate: tuple[str, str, str]
     context: ssl.SSLContext
     wait_ms: int
+    topic: str
 
     def __post_init__(self) -> None:
         self.name = f"n{uuid.uuid4().hex}"
@@ -53,11 +57,11 @@ class Round:
         """Hold a lock while the other clients wait, and then remove everything."""
         async with self._client() as client, client.locks.lock(self.name):
             instance = await client.services.register(self.name, address="127.0.0.1", port=1)
-            await client.topics.publish(self.name, b"")
+            await client.topics.publish(self.topic, b"")
             await asyncio.gather(
                 self._sdk(), self._named(), self._http(), self._etcd(), self._agent()
             )
-            await client.topics.delete(self.name)
+            await client.topics.delete(self.topic)
             await instance.deregister()
 
     def _client(self) -> Client:
@@ -155,6 +159,7 @@ class Churn:
     def __init__(self, site: Site, agent_port: int) -> None:
         self._site, self._agent_port = site, agent_port
         self.rounds = 0
+        self._topics = itertools.cycle(f"t{number}" for number in range(TOPICS))
         site.shell(f"""
             coordctl namespace add {NAMESPACE}
             coordctl user add {USER} --no-password
@@ -173,8 +178,8 @@ class Churn:
         context = ssl.create_default_context(cafile=ca)
         context.load_cert_chain(cert, key)
         rounds = [
-            Round(host, self._agent_port, self._api_key, certificate, context, wait_ms)
-            for host in self._site.hosts * ROUNDS_PER_MEMBER
+            Round(host, self._agent_port, self._api_key, certificate, context, wait_ms, topic)
+            for host, topic in zip(self._site.hosts * ROUNDS_PER_MEMBER, self._topics, strict=False)
         ]
         async with asyncio.timeout(2 * wait_ms / 1000 + PATIENCE_SECONDS):
             await asyncio.gather(*(round.run() for round in rounds))

@@ -12,6 +12,7 @@ import psutil
 
 PARTS = 4
 MEMORY = " memory KiB"
+ALLOCATED = " allocated KiB"
 
 
 class Growth:

@@ -19,6 +19,7 @@ from tests.deploy.installed import run
 from tests.deploy.wheels import build_wheel
 from tests.deploy.workstation import Workstation, write_program
 from tests.docs.blocks import blocks
+from tests.drill.production import allocated
 from tests.shape.source import ROOT
 from tests.support import slow_disk
 from tests.support.waiting import block_until
@@ -72,6 +73,9 @@ class Site(Workstation):
             self.machines[address] = host
             host.write("etc/ssh/operators", (self.folder / "key.pub").read_text())
             shutil.copytree(slow_disk.SITE, host.folder / "srv/slow-disk")
+            shutil.copy(allocated.__file__, host.folder / "srv/slow-disk")
+            with (host.folder / "srv/slow-disk/sitecustomize.py").open("a") as site:
+                site.write("\nimport allocated\n\nallocated.install()\n")
             host.write(
                 "etc/systemd/system/coordinator.service.d/slow-disk.conf",
                 "[Service]\nEnvironment=PYTHONPATH=/srv/slow-disk\n",
@@ -114,6 +118,10 @@ class Site(Workstation):
     def state_folder(self, host: str) -> Path:
         """Return the directory with a running machine's data and backups."""
         return self.machines[host].files / "var/lib/coordinator"
+
+    def allocated_bytes(self, host: str) -> int:
+        """Return how much memory a member has allocated."""
+        return allocated.allocated_bytes(self.member(host).pid, self.state_folder(host))
 
     def log_ends(self) -> dict[str, list[str]]:
         """Return the last lines of every log."""

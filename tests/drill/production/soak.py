@@ -8,7 +8,7 @@ from typing import Any
 from coordinator_sdk.sync import Client
 from tests.drill.production.aging import busy_subscriber, fill_caches
 from tests.drill.production.churn import Churn
-from tests.drill.production.growth import Growth
+from tests.drill.production.growth import ALLOCATED, Growth
 from tests.drill.production.ledger import Ledger
 from tests.drill.production.machines import Site
 from tests.drill.production.workload import Workload
@@ -76,6 +76,8 @@ class Soak:
                 if number >= len(warm_up):
                     members = {host: site.member(host) for host in site.hosts}
                     growth.sample(members | self._workload.processes(), folders)
+                    for host in site.hosts:
+                        growth.samples[host + ALLOCATED].append(site.allocated_bytes(host) >> 10)
         self.figures["rounds"] = self._churn.rounds
         self.figures["minima_by_quarter"] = {
             name: str(minima) for name, minima in growth.minima().items()
