@@ -94,6 +94,8 @@ def main(argv: list[str]) -> int:
     flag: dict[str, Any] = {"action": "store_true", "default": None}
     of_fleet.add_argument("--light", **flag, help="use 10,000 clients without streams")
     of_fleet.add_argument("--baseline", **flag, help="compare the idle CPU use with 0.6.0")
+    of_overload = parser.add_argument_group("overload")
+    of_overload.add_argument("--costly-handshakes", **flag, help="use a slow key exchange")
     of_availability = parser.add_argument_group("availability")
     of_availability.add_argument("--round-trips", nargs="+", type=int, help="in milliseconds")
     of_availability.add_argument("--faults", nargs="+", choices=FAULTS, help="run only these")
@@ -126,7 +128,8 @@ def main(argv: list[str]) -> int:
             **runner.run(drill(directory, **options)),
             "seconds": round(time.time() - began, 1),
         }
-    parts = (arguments.name, arguments.light and "light", arguments.engine, arguments.commit)
+    variant = "light" if arguments.light else arguments.costly_handshakes and "costly"
+    parts = (arguments.name, variant, arguments.engine, arguments.commit)
     path = RESULTS / f"{'-'.join(filter(None, parts))}.json"
     path.write_text(json.dumps(report, indent=2) + "\n")
     print(json.dumps(report, indent=2))

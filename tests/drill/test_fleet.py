@@ -32,6 +32,7 @@ def test_each_missed_goal_is_a_violation(name, met, missed):
     [
         ({"registered_s": None}, {}),
         ({"sessions_lost": 299}, {}),
+        ({"sessions_lost": 301}, {}),
         ({}, {"registered": [40, 40, 90]}),
         ({}, {"registered_after_lifting_s": None}),
     ],

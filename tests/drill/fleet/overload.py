@@ -14,6 +14,7 @@ from typing import Any
 
 from tests.drill.fleet.commands import note
 from tests.drill.fleet.harness import Fleet, running_fleet
+from tests.drill.fleet.key_exchange import accepts_cheap_key_exchange, costly_key_exchange
 from tests.support.cpu_limit import cpu_limit
 
 CLIENTS = 300
@@ -24,6 +25,7 @@ PAUSES = 3
 PAUSE_SECONDS = 15.0
 """Longer than the TTL, so that a pause ends all sessions."""
 RECOVERY_SECONDS = 60.0
+COSTLY_RECOVERY_SECONDS = 300.0
 STEADY_SECONDS = 10.0
 """How long a limit applies before a pause."""
 SAMPLES, SAMPLE_SECONDS = 6, 15.0
@@ -32,22 +34,32 @@ SAMPLES, SAMPLE_SECONDS = 6, 15.0
 Result = dict[str, Any]
 
 
-async def overload(scratch: Path, clients: int = CLIENTS) -> Result:
+async def overload(
+    scratch: Path, clients: int = CLIENTS, costly_handshakes: bool = False
+) -> Result:
     """Pause all members three times while they are busy, and once while they are overloaded."""
-    async with running_fleet(scratch / "cluster", clients, light=False) as running:
+    recovery_s = COSTLY_RECOVERY_SECONDS if costly_handshakes else RECOVERY_SECONDS
+    async with contextlib.AsyncExitStack() as stack:
+        if costly_handshakes:
+            stack.enter_context(costly_key_exchange(scratch))
+        fleet = running_fleet(scratch / "cluster", clients, light=False)
+        running = await stack.enter_async_context(fleet)
+        if costly_handshakes and any(map(accepts_cheap_key_exchange, running.cluster.urls)):
+            raise RuntimeError("the members' OpenSSL ignores OPENSSL_CONF")
         await running.grow(clients)
         await running.clients.ask("spread_polls")
         await running.settle()
         idle = (await running.usage(asyncio.sleep(IDLE_SECONDS))).members
         note(f"the idle members use {idle} cores")
         with _limited(running, max(idle) / BUSY):
-            busy = [await _recover(running) for _ in range(PAUSES)]
+            busy = [await _recover(running, recovery_s) for _ in range(PAUSES)]
         with _limited(running, max(idle) / OVERLOADED):
             await _pause(running)
             counts = [await _sample(running) for _ in range(SAMPLES)]
-        lifted_s = await _until_registered(running)
+        lifted_s = await _until_registered(running, RECOVERY_SECONDS)
     report = {
         "clients": clients,
+        "costly_handshakes": costly_handshakes,
         "idle_cores": [round(cores, 4) for cores in idle],
         "busy": busy,
         "overloaded": {"registered": counts, "registered_after_lifting_s": lifted_s},
@@ -63,6 +75,8 @@ def check(report: Result) -> list[str]:
     for number, pause in enumerate(report["busy"], 1):
         if pause["sessions_lost"] < size:
             found.append(f"pause {number} has not ended all sessions")
+        if pause["sessions_lost"] > size:
+            found.append(f"clients have lost their new sessions after pause {number}")
         if pause["registered_s"] is None:
             found.append(f"not all clients were registered in time after pause {number}")
     counts = overloaded["registered"]
@@ -90,10 +104,10 @@ async def _pause(running: Fleet) -> None:
         os.kill(member.pid, signal.SIGCONT)
 
 
-async def _recover(running: Fleet) -> Result:
+async def _recover(running: Fleet, seconds: float) -> Result:
     before = await running.clients.status()
     await _pause(running)
-    registered_s = await _until_registered(running)
+    registered_s = await _until_registered(running, seconds)
     during = await running.clients.status() - before
     result = {
         "registered_s": registered_s,
@@ -104,9 +118,9 @@ async def _recover(running: Fleet) -> Result:
     return result
 
 
-async def _until_registered(running: Fleet) -> float | None:
+async def _until_registered(running: Fleet, seconds: float) -> float | None:
     began = time.monotonic()
-    is_back = await running.clients.until_all("registered", RECOVERY_SECONDS)
+    is_back = await running.clients.until_all("registered", seconds)
     return round(time.monotonic() - began, 1) if is_back else None
 
 

@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 import uvloop
 
 from coordinator.net.tls import listener
-from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, OVERDUE_SECONDS
+from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, OVERDUE_SECONDS, SLOW_TURN_SECONDS
 from coordinator_sdk import TLS
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._connection.tls import TlsContexts
@@ -235,30 +235,65 @@ def hold_turns(one: ListeningPort) -> asyncio.Queue[Callable[[], None]]:
     return turns
 
 
-def test_only_a_starved_loop_starts_fewer_handshakes(tmp_path: Path, run, monkeypatch) -> None:
-    """A turn's processor time and duration are given, in milliseconds, with what it starts."""
-    busy, after_a_stop, starved_and_busy = (5, 20, HANDSHAKES_PER_TURN), (2, 2, 1), (25, 800, 2)
-    rows = [
-        busy,
-        busy,
-        (2, 200, 1),
-        after_a_stop,
-        starved_and_busy,
-        (100, 100, HANDSHAKES_PER_TURN),
-    ]
-    clocks = Mock(**{"monotonic.return_value": 0, "thread_time.return_value": 0})
-    monkeypatch.setattr(listener, "time", clocks)
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """The clock by which the listener times its turns; it stands still unless a test sets it."""
+    monotonic = Mock(return_value=0.0)
+    monkeypatch.setattr(listener, "time", Mock(monotonic=monotonic))
+    return monotonic
+
+
+QUICK, SLOW = SLOW_TURN_SECONDS / 2, SLOW_TURN_SECONDS * 2
+WARM_UP = [QUICK] * 15
+
+
+@pytest.mark.parametrize(
+    ("turns_before", "seconds", "expected"),
+    [
+        pytest.param([], QUICK, [1, 0, 1, 0, 1, 1], id="a burst begins slowly"),
+        pytest.param(WARM_UP, QUICK, [HANDSHAKES_PER_TURN] * 3, id="quick turns"),
+        pytest.param(WARM_UP, SLOW, [0, 0, 0, 1] * 3, id="slow turns"),
+        pytest.param([*WARM_UP, SLOW], QUICK, [0, 0, 1, 1, 0, 1], id="after one slow turn"),
+        pytest.param([SLOW, *WARM_UP], QUICK, [HANDSHAKES_PER_TURN] * 3, id="long after it"),
+    ],
+)
+def test_slow_turns_start_fewer_handshakes(tmp_path, run, clock, turns_before, seconds, expected):
+    """Each row has the durations of the turns, and how many handshakes the last ones start."""
 
     async def scene() -> None:
         async with listening(tmp_path, pending_max=200) as one:
-            turns, clients = hold_turns(one), greeted(one, 30)
+            turns, clients, started = hold_turns(one), greeted(one, 50), []
             await until(lambda: len(one.listener._queue) == len(clients))
-            for cpu_ms, turn_ms, started in rows:
-                clocks.thread_time.return_value += cpu_ms / 1000
-                clocks.monotonic.return_value += turn_ms / 1000
-                before = len(one.listener._queue)
-                (await turns.get())()
-                assert before - len(one.listener._queue) == started
+            with patch.object(listener._PendingConnection, "start_handshake") as start:
+                for duration in turns_before + [seconds] * len(expected):
+                    turn = await turns.get()
+                    clock.return_value += duration
+                    start.reset_mock()
+                    turn()
+                    started.append(start.call_count)
+            assert started[len(turns_before) :] == expected
+            for client in clients:
+                client.close()
+
+    run(scene())
+
+
+def test_clients_that_arrive_one_by_one_are_paced_too(tmp_path: Path, run, clock) -> None:
+    """An empty queue does not renew the allowance, but an idle listener delays nobody."""
+
+    async def scene() -> None:
+        async with listening(tmp_path) as one:
+            turns, clients, queued = hold_turns(one), [], []
+            for has_arrival in (True, True, False, False, False, False, False, False, True):
+                if has_arrival:
+                    clients += greeted(one, 1)
+                    await until(lambda: one.listener._queue)
+                turn = await turns.get()
+                clock.return_value += SLOW
+                turn()
+                await asyncio.sleep(0)
+                queued.append(len(one.listener._queue))
+            assert queued == [0, 1, 1, 0, 0, 0, 0, 0, 0]
             for client in clients:
                 client.close()
 
@@ -302,10 +337,11 @@ def test_a_client_without_a_member_overtakes_waiting_standbys(tmp_path, run, pen
             await until(lambda: len(one.listener._standbys) == 10)
             clients = [*standbys, *greeted(one, 1)]
             await until(lambda: one.listener._queue)
-            watched = [standbys[0], clients[-1]]
+            watched, waiting = [standbys[0], clients[-1]], len(one.listener._standbys)
             (await turns.get())()
             await until(lambda: select.select(watched, [], [], 0)[0] == watched[1:])
-            (await turns.get())()
+            while len(one.listener._standbys) == waiting:
+                (await turns.get())()
             await until(lambda: select.select(watched, [], [], 0)[0] == watched)
             assert one.warnings == []
             for client in clients:
