@@ -16,9 +16,9 @@ import uvicorn
 
 from coordinator.api.http.errors import raw_error_response
 from coordinator.config import Config, parse_url
+from coordinator.net.listener import Listener
 from coordinator.net.peers.listening import bind_address
 from coordinator.net.peers.log_throttle import LogThrottle
-from coordinator.net.tls.listener import TlsListener
 from coordinator.net.tls.setup import client_credentials
 from coordinator.net.tls.sliced import SlicedTransport
 from coordinator.server.drain import drain
@@ -151,26 +151,24 @@ class Server(uvicorn.Server):
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Accept connections on every socket."""
-        loop = asyncio.get_running_loop()
         await self.on_tick(0)
         self.servers = []
         for listener, credentials, is_for_probes in self._sockets:
             make = partial(
                 HttpProtocol, self._serving, self.config, self.server_state, is_for_probes
             )
-            if credentials is not None:
-                self.servers.append(cast("asyncio.Server", self._tls_listener(make, listener)))
-            else:
-                self.servers.append(await loop.create_server(make, sock=listener, backlog=BACKLOG))
+            self.servers.append(cast("asyncio.Server", self._listen(make, listener, credentials)))
 
-    def _tls_listener(
-        self, make: Callable[[], asyncio.Protocol], bound_socket: socket.socket
-    ) -> TlsListener:
-        assert self._credentials is not None
-        return TlsListener(
+    def _listen(
+        self,
+        make: Callable[[], asyncio.Protocol],
+        bound_socket: socket.socket,
+        credentials: TlsCredentials | None,
+    ) -> Listener:
+        return Listener(
             bound_socket,
-            self._credentials,
-            lambda: SlicedTransport(make()),
+            credentials,
+            make if credentials is None else lambda: SlicedTransport(make()),
             handshake_s=self._serving.limits.header_s,
             pending_max=self._serving.limits.handshakes,
             backlog=BACKLOG,

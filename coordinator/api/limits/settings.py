@@ -19,7 +19,7 @@ class Limits:
         connections_reserve: Additional connections for clients on this machine.
         connections_per_address: Open connections of one address that is not this machine.
         connections_for_root: Additional connections for root, while authentication is on.
-        handshakes: Pending TLS handshakes, which do not count as connections yet.
+        handshakes: Pending handshakes, which do not count as connections yet.
         refusals: Refused connections that are kept open briefly, so that the client can read the
             error.
         connections_per_user: Open connections of one authenticated user.
@@ -110,7 +110,7 @@ class Limits:
 def limits_of(config: Config) -> Limits:
     """Build the limits from the configuration and the open-file limit of the process.
 
-    TLS handshakes may use 1/16 of the file descriptors, up to 1,024. Connections that are being
+    Pending handshakes may use 1/16 of the file descriptors, up to 1,024. Connections that are being
     rejected may use 1/32, up to 256.
     """
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

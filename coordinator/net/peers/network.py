@@ -13,6 +13,7 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from coordinator.config import Address
+from coordinator.net.listener import Listener
 from coordinator.net.peers.accepting import Acceptor
 from coordinator.net.peers.connection import PeerConnection, PeerConnections
 from coordinator.net.peers.dialling import Dialler
@@ -28,7 +29,6 @@ from coordinator.net.peers.outgoing import MemberDialler, OutgoingLink
 from coordinator.net.peers.snapshot_in import IncomingSnapshots
 from coordinator.net.peers.snapshot_out import OutgoingSnapshot
 from coordinator.net.peers.traffic import LinkState, Traffic
-from coordinator.net.tls.listener import TlsListener
 
 if TYPE_CHECKING:
     import socket
@@ -63,7 +63,7 @@ class StreamNetwork:
         self._connections = PeerConnections()
         self._dialler = Dialler(self._limits, self._connections, credentials)
         self._sockets: list[tuple[Address, socket.socket]] | None = None
-        self._servers: list[asyncio.Server | TlsListener] = []
+        self._servers: list[asyncio.Server | Listener] = []
         self._handler: PeerHandler | None = None
         self._acceptor: Acceptor | None = None
         self._incoming: IncomingLinks | None = None
@@ -158,10 +158,10 @@ class StreamNetwork:
         except CannotListenForPeers as error:
             logger.error("no other member can connect until this one is restarted: %s", error)
 
-    def _tls_listener(self, bound_socket: socket.socket) -> TlsListener:
+    def _tls_listener(self, bound_socket: socket.socket) -> Listener:
         assert self.credentials, "an https address needs credentials"
         assert self._acceptor
-        return TlsListener(
+        return Listener(
             bound_socket,
             self.credentials,
             self._acceptor.protocol,

@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from coordinator.net.listener import Listener
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.issuing import CLIENT
-from coordinator.net.tls.listener import TlsListener
 from tests.net.tls.authority import Authority
 
 HANGING_SECONDS = 10
@@ -53,7 +53,7 @@ class ListeningPort:
         bound = socket.create_server(("127.0.0.1", 0))
         bound.setblocking(False)
         self.port = bound.getsockname()[1]
-        self.listener = TlsListener(
+        self.listener = Listener(
             bound,
             self.credentials,
             lambda: Echo(self.made),

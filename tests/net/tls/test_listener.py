@@ -16,8 +16,8 @@ from unittest.mock import Mock, patch
 import pytest
 import uvloop
 
-from coordinator.net.tls import listener
-from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, OVERDUE_SECONDS, SLOW_TURN_SECONDS
+from coordinator.net import listener
+from coordinator.net.listener import HANDSHAKES_PER_TURN, OVERDUE_SECONDS, SLOW_TURN_SECONDS
 from coordinator_sdk import TLS
 from coordinator_sdk._connection.endpoints import parse_endpoint
 from coordinator_sdk._connection.tls import TlsContexts

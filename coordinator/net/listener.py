@@ -1,4 +1,4 @@
-"""Accepts TLS connections, each with the newest certificates.
+"""Accepts connections at a pace that spares established clients, and with the newest certificates.
 
 The event loop's TLS servers keep one context forever, and send no reply to plain HTTP. So this
 listener accepts connections itself, peeks at the first byte, and hands those that start like TLS to
@@ -13,6 +13,9 @@ What a new client costs is unknown here: it depends on the key exchange, on the 
 and on the streams that the client reopens. So the pace follows the duration of the loop's turns,
 which is the time that established clients wait. It grows while they are quick, and starts over
 after a slow one. It never reaches zero, because a peer or an operator must get in too.
+
+Without TLS, WebSocket handshakes wait in the same queue. In the kernel's backlog, they would be
+served oldest first, and an overloaded member would only ever reach those whose clients have left.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ import ssl
 import time
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from coordinator_sdk.protocol.frames import ALPN_STANDBY
+from coordinator_sdk.protocol.frames import ALPN_STANDBY, WEBSOCKET_PATH
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,6 +40,7 @@ HANDSHAKE: Final = b"\x16"
 """The first byte of TLS; neither HTTP nor our own peers begin like this."""
 _STANDBY_OFFER: Final = bytes([len(ALPN_STANDBY)]) + ALPN_STANDBY.encode()
 """How the offer appears in the client's first message, which is not encrypted."""
+_UPGRADE: Final = f"GET {WEBSOCKET_PATH}".encode()
 _PEEKED_BYTES: Final = 4096
 _ACCEPTED_AT_ONCE: Final = 64
 HANDSHAKES_PER_TURN: Final = 4
@@ -61,12 +65,12 @@ _CLOSED_BY_CLIENT: Final = (
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
-class TlsListener:
+class Listener:
     """Accepts connections on a socket, from its creation until `close`.
 
     Args:
         listening: A bound, non-blocking socket.
-        credentials: The certificates and rules of the port.
+        credentials: The certificates and rules of the port; None for a port without TLS.
         make: The protocol factory, called for each admitted connection.
         handshake_s: Timeout for the first byte, and again for the handshake.
         pending_max: The most handshakes in progress; one more evicts a standby, or the oldest.
@@ -82,7 +86,7 @@ class TlsListener:
     def __init__(
         self,
         listening: socket.socket,
-        credentials: TlsCredentials,
+        credentials: TlsCredentials | None,
         make: Callable[[], asyncio.BaseProtocol],
         *,
         handshake_s: float,
@@ -137,6 +141,8 @@ class TlsListener:
             self._awaits_queue = True
             return
         for _ in range(_ACCEPTED_AT_ONCE):
+            if self.credentials is None and len(self._pending) >= self._pending_max:
+                return  # None of them can stall, so there will be room soon.
             try:
                 connection, address = self._listening.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -153,7 +159,13 @@ class TlsListener:
                 self._evict()
             pending = _PendingConnection(self, connection, str(address[0]))
             self._pending[pending] = None
-            pending.begin(self._handshake_s)
+            if self.credentials is not None:
+                pending.begin(self._handshake_s)
+            elif pending.wants_websocket():
+                self.enqueue(pending, is_standby=False)
+            else:
+                pending.start_handshake(self._handshake_s)
+                return  # One in each turn, because it counts against no limit until it is made.
 
     def _evict(self) -> None:
         if self._standbys:  # Nothing was spent on it, and its client retries later.
@@ -214,7 +226,7 @@ class TlsListener:
 class _PendingConnection:
     """A connection from accept to the end of its handshake."""
 
-    def __init__(self, listener: TlsListener, connection: socket.socket, address: str) -> None:
+    def __init__(self, listener: Listener, connection: socket.socket, address: str) -> None:
         self._listener = listener
         self._socket = connection
         self._address = address
@@ -246,6 +258,13 @@ class _PendingConnection:
             self._answer_plainly()
         self.end("does not speak TLS" if first else "")
 
+    def wants_websocket(self) -> bool:
+        """Return whether a WebSocket handshake has arrived already, as it has at a busy member."""
+        try:
+            return self._socket.recv(len(_UPGRADE), socket.MSG_PEEK) == _UPGRADE
+        except OSError:
+            return False
+
     def has_left(self) -> bool:
         """Return whether the client has closed the connection, although its hello is unread."""
         if not _HUNG_UP:
@@ -255,8 +274,19 @@ class _PendingConnection:
         return bool(poll.poll(0))
 
     def start_handshake(self, seconds: float) -> None:
-        """Hand the connection to the event loop, which does the handshake."""
-        self._task = self._loop.create_task(self._shake_hands(seconds))
+        """Hand the connection to the event loop, which does the TLS handshake if there is one."""
+        credentials = self._listener.credentials
+        opening = self._shake_hands(credentials, seconds) if credentials else self._open_plainly()
+        self._task = self._loop.create_task(opening)
+
+    async def _open_plainly(self) -> None:
+        try:
+            await self._loop.connect_accepted_socket(self._listener.make, self._socket)
+        except OSError:
+            self._socket.close()
+        finally:
+            self._task = None
+            self._listener.discard(self)
 
     def _answer_plainly(self) -> None:
         with contextlib.suppress(OSError):
@@ -264,14 +294,14 @@ class _PendingConnection:
             self._socket.recv(65_536)
             self._socket.send(self._listener.plain)
 
-    async def _shake_hands(self, seconds: float) -> None:
+    async def _shake_hands(self, credentials: TlsCredentials, seconds: float) -> None:
         listener = self._listener
         reason = ""
         try:
             await self._loop.connect_accepted_socket(
-                lambda: _Admission(listener, self._address),
+                lambda: _Admission(listener, credentials, self._address),
                 self._socket,
-                ssl=listener.credentials.server,
+                ssl=credentials.server,
                 ssl_handshake_timeout=seconds,
             )
         except ssl.SSLError as error:
@@ -306,8 +336,9 @@ class _PendingConnection:
 class _Admission(asyncio.Protocol):
     """Checks the remote certificate before the application sees the connection."""
 
-    def __init__(self, listener: TlsListener, address: str) -> None:
+    def __init__(self, listener: Listener, credentials: TlsCredentials, address: str) -> None:
         self._listener = listener
+        self._credentials = credentials
         self._address = address
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -315,7 +346,7 @@ class _Admission(asyncio.Protocol):
         connected = cast("asyncio.Transport", transport)
         listener = self._listener
         connection = connected.get_extra_info("ssl_object")
-        problem = listener.credentials.admit(connected)
+        problem = self._credentials.admit(connected)
         if not problem:
             protocol: Any = listener.make()
             connected.set_protocol(protocol)
