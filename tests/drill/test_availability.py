@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextvars import Context
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, MagicMock, Mock, call
@@ -11,6 +12,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock, call
 import pytest
 
 from tests.drill.availability import scenario
+from tests.drill.availability.firewall import FirewalledLoop, open_ports
 from tests.drill.availability.links import Network, Side
 from tests.drill.availability.page import BEGIN, END, PAGE, write_page
 from tests.drill.availability.probes import Probe, has_lost_lock, longest_gap, service
@@ -162,3 +164,17 @@ async def test_a_failed_trial_costs_no_other(
     report = await scenario.availability(tmp_path / "run", 1, [80], faults, ["coordinator"])
     assert (len(report["errors"]), len(report["rows"]), report["passed"]) == (1, 1, False)
     assert json.loads((tmp_path / scenario.RAW_RESULTS).read_text()) == rows
+
+
+def test_a_timer_with_its_own_context_stays_behind_the_firewall():
+    """The SDK's timer has one, and starts the connections with which a client compares members."""
+
+    async def scene() -> object:
+        loop = asyncio.get_running_loop()
+        seen = loop.create_future()
+        open_ports.set({1})
+        loop.call_later(0, lambda: seen.set_result(open_ports.get(None)), context=Context())
+        return await seen
+
+    with asyncio.Runner(loop_factory=FirewalledLoop) as runner:
+        assert runner.run(scene()) == {1}
