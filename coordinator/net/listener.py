@@ -27,6 +27,7 @@ import select
 import socket
 import ssl
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from coordinator_sdk.protocol.frames import ALPN_STANDBY, WEBSOCKET_PATH
@@ -49,6 +50,10 @@ FIRST_PACE: Final = 0.25
 _PACE_GROWTH: Final = 1.25
 SLOW_TURN_SECONDS: Final = 0.25
 """A renewal needs a few turns, and a client that waits for half a second starts to send pings."""
+_STARVED_CORES: Final = 0.1
+STARVED_SECONDS, STARVED_TURN_SECONDS = 1.0, 0.025
+"""After a slow turn with less processor time than that, the pace stays low for the first duration,
+and each turn lasts the second. A CPU limit may allow a burst, and then stops the member for it."""
 OVERDUE_SECONDS: Final = 5.0
 """Once a handshake has waited this long, the newest go first: the oldest are about to give up."""
 _HUNG_UP: Final = getattr(select, "POLLRDHUP", 0)
@@ -111,6 +116,7 @@ class Listener:
         self._standbys: dict[_PendingConnection, None] = {}
         """The same for standbys. They do not stop the accepting, so that others can overtake."""
         self._is_turn_scheduled = False
+        self._starved_until = float("-inf")
         self._pace = FIRST_PACE
         self._allowance = 1.0
         """How many handshakes may start; each turn adds the pace."""
@@ -183,13 +189,21 @@ class Listener:
         self._schedule_turn()
 
     def _schedule_turn(self) -> None:
-        if not self._is_turn_scheduled:
-            self._is_turn_scheduled = True
-            self._loop.call_soon(self._start_handshakes, time.monotonic())
+        if self._is_turn_scheduled:
+            return
+        self._is_turn_scheduled, now = True, time.monotonic()
+        turn = partial(self._start_handshakes, now, time.thread_time())
+        if now < self._starved_until:
+            self._loop.call_later(STARVED_TURN_SECONDS, turn)
+        else:
+            self._loop.call_soon(turn)
 
-    def _start_handshakes(self, scheduled_at: float) -> None:
-        self._is_turn_scheduled = False
-        is_slow = time.monotonic() - scheduled_at > SLOW_TURN_SECONDS
+    def _start_handshakes(self, scheduled_at: float, scheduled_at_cpu_s: float) -> None:
+        self._is_turn_scheduled, now = False, time.monotonic()
+        turn_s, cpu_s = now - scheduled_at, time.thread_time() - scheduled_at_cpu_s
+        if turn_s > SLOW_TURN_SECONDS and cpu_s < _STARVED_CORES * turn_s:
+            self._starved_until = now + STARVED_SECONDS
+        is_slow = turn_s > SLOW_TURN_SECONDS or now < self._starved_until
         most = HANDSHAKES_PER_TURN if self._queue else 1
         self._pace = FIRST_PACE if is_slow else min(self._pace * _PACE_GROWTH, most)
         self._allowance = min(self._allowance + self._pace, most)

@@ -237,9 +237,9 @@ def hold_turns(one: ListeningPort) -> asyncio.Queue[Callable[[], None]]:
 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    """The clock by which the listener times its turns; it stands still unless a test sets it."""
+    """The clock of the listener's turns, which a test sets; all its time is processor time."""
     monotonic = Mock(return_value=0.0)
-    monkeypatch.setattr(listener, "time", Mock(monotonic=monotonic))
+    monkeypatch.setattr(listener, "time", Mock(monotonic=monotonic, thread_time=monotonic))
     return monotonic
 
 
@@ -272,6 +272,32 @@ def test_slow_turns_start_fewer_handshakes(tmp_path, run, clock, turns_before, s
                     turn()
                     started.append(start.call_count)
             assert started[len(turns_before) :] == expected
+            for client in clients:
+                client.close()
+
+    run(scene())
+
+
+def test_a_starved_member_does_not_use_a_burst_of_processor_time(tmp_path, run, clock) -> None:
+    """Its turns are quick during the burst, but its CPU limit stops it afterwards."""
+    listener.time.thread_time = lambda: 0.0
+
+    async def scene() -> None:
+        async with listening(tmp_path, pending_max=200) as one:
+            turns, clients, queued = hold_turns(one), greeted(one, 30), []
+            await until(lambda: len(one.listener._queue) == len(clients))
+            loop = one.listener._loop = Mock(wraps=one.listener._loop)
+            loop.call_later = Mock(side_effect=lambda _, turn: turn())
+            for duration in [SLOW, *[0] * 12, *WARM_UP, *[0] * 15]:
+                turn = await turns.get()
+                clock.return_value += duration
+                turn()
+                queued.append(len(one.listener._queue))
+                if len(queued) == 13:
+                    assert (queued[-1], loop.call_later.call_count) == (26, 13)
+                elif not queued[-1]:
+                    break
+            assert queued[-1] == 0
             for client in clients:
                 client.close()
 
