@@ -1,4 +1,4 @@
-"""Accepts TLS connections, each with the newest certificates.
+"""Accepts connections at a pace that spares established clients, and with the newest certificates.
 
 The event loop's TLS servers keep one context forever, and send no reply to plain HTTP. So this
 listener accepts connections itself, peeks at the first byte, and hands those that start like TLS to
@@ -6,9 +6,16 @@ the event loop with the current context. The application sees a connection only 
 certificate has been admitted.
 
 A handshake costs milliseconds of the thread that also runs Raft and serves established clients. So
-handshakes wait in a queue, and a few start in each turn of the loop. When the queue is full,
-further connections stay in the kernel's backlog until it is empty. Standbys come last, because
-their clients already have a member.
+handshakes wait in a queue. When it is full, further connections stay in the kernel's backlog until
+it is empty. Standbys come last, because their clients already have a member.
+
+What a new client costs is unknown here: it depends on the key exchange, on the member's CPU limit,
+and on the streams that the client reopens. So the pace follows the duration of the loop's turns,
+which is the time that established clients wait. It grows while they are quick, and starts over
+after a slow one. It never reaches zero, because a peer or an operator must get in too.
+
+Without TLS, WebSocket handshakes wait in the same queue. In the kernel's backlog, they would be
+served oldest first, and an overloaded member would only ever reach those whose clients have left.
 """
 
 from __future__ import annotations
@@ -20,9 +27,10 @@ import select
 import socket
 import ssl
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from coordinator_sdk.protocol.frames import ALPN_STANDBY
+from coordinator_sdk.protocol.frames import ALPN_STANDBY, WEBSOCKET_PATH
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,15 +41,19 @@ HANDSHAKE: Final = b"\x16"
 """The first byte of TLS; neither HTTP nor our own peers begin like this."""
 _STANDBY_OFFER: Final = bytes([len(ALPN_STANDBY)]) + ALPN_STANDBY.encode()
 """How the offer appears in the client's first message, which is not encrypted."""
+_UPGRADE: Final = f"GET {WEBSOCKET_PATH}".encode()
 _PEEKED_BYTES: Final = 4096
 _ACCEPTED_AT_ONCE: Final = 64
 HANDSHAKES_PER_TURN: Final = 4
+FIRST_PACE: Final = 0.25
+"""Handshakes per turn, at first and after a slow turn; a handshake is computed a few turns late."""
+_PACE_GROWTH: Final = 1.25
+SLOW_TURN_SECONDS: Final = 0.25
+"""A renewal needs a few turns, and a client that waits for half a second starts to send pings."""
 _STARVED_CORES: Final = 0.1
-"""With less processor time, a few handshakes in every turn would delay the renewals by seconds."""
-_CPU_SECONDS_PER_HANDSHAKE: Final = 0.01
-"""A starved loop starts one handshake for each such amount of processor time in its last turn."""
-_DECAY: Final = 0.95
-"""The weight of earlier turns. A CPU limit lets several run at full speed, and then stops one."""
+STARVED_SECONDS, STARVED_TURN_SECONDS = 1.0, 0.025
+"""After a slow turn with less processor time than that, the pace stays low for the first duration,
+and each turn lasts the second. A CPU limit may allow a burst, and then stops the member for it."""
 OVERDUE_SECONDS: Final = 5.0
 """Once a handshake has waited this long, the newest go first: the oldest are about to give up."""
 _HUNG_UP: Final = getattr(select, "POLLRDHUP", 0)
@@ -58,12 +70,12 @@ _CLOSED_BY_CLIENT: Final = (
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
-class TlsListener:
+class Listener:
     """Accepts connections on a socket, from its creation until `close`.
 
     Args:
         listening: A bound, non-blocking socket.
-        credentials: The certificates and rules of the port.
+        credentials: The certificates and rules of the port; None for a port without TLS.
         make: The protocol factory, called for each admitted connection.
         handshake_s: Timeout for the first byte, and again for the handshake.
         pending_max: The most handshakes in progress; one more evicts a standby, or the oldest.
@@ -79,7 +91,7 @@ class TlsListener:
     def __init__(
         self,
         listening: socket.socket,
-        credentials: TlsCredentials,
+        credentials: TlsCredentials | None,
         make: Callable[[], asyncio.BaseProtocol],
         *,
         handshake_s: float,
@@ -104,8 +116,10 @@ class TlsListener:
         self._standbys: dict[_PendingConnection, None] = {}
         """The same for standbys. They do not stop the accepting, so that others can overtake."""
         self._is_turn_scheduled = False
-        self._spare_cpu_s = 0.0
-        """The processor time of recent turns beyond `_STARVED_CORES`; negative while starved."""
+        self._starved_until = float("-inf")
+        self._pace = FIRST_PACE
+        self._allowance = 1.0
+        """How many handshakes may start; each turn adds the pace."""
         self._awaits_queue = False
         self._pause: asyncio.TimerHandle | None = None
         self._is_closed = False
@@ -133,6 +147,8 @@ class TlsListener:
             self._awaits_queue = True
             return
         for _ in range(_ACCEPTED_AT_ONCE):
+            if self.credentials is None and len(self._pending) >= self._pending_max:
+                return  # None of them can stall, so there will be room soon.
             try:
                 connection, address = self._listening.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -149,7 +165,13 @@ class TlsListener:
                 self._evict()
             pending = _PendingConnection(self, connection, str(address[0]))
             self._pending[pending] = None
-            pending.begin(self._handshake_s)
+            if self.credentials is not None:
+                pending.begin(self._handshake_s)
+            elif pending.wants_websocket():
+                self.enqueue(pending, is_standby=False)
+            else:
+                pending.start_handshake(self._handshake_s)
+                return  # One in each turn, because it counts against no limit until it is made.
 
     def _evict(self) -> None:
         if self._standbys:  # Nothing was spent on it, and its client retries later.
@@ -167,19 +189,26 @@ class TlsListener:
         self._schedule_turn()
 
     def _schedule_turn(self) -> None:
-        if (self._queue or self._standbys) and not self._is_turn_scheduled:
-            self._is_turn_scheduled = True
-            self._loop.call_soon(self._start_handshakes, time.monotonic(), time.thread_time())
+        if self._is_turn_scheduled:
+            return
+        self._is_turn_scheduled, now = True, time.monotonic()
+        turn = partial(self._start_handshakes, now, time.thread_time())
+        if now < self._starved_until:
+            self._loop.call_later(STARVED_TURN_SECONDS, turn)
+        else:
+            self._loop.call_soon(turn)
 
     def _start_handshakes(self, scheduled_at: float, scheduled_at_cpu_s: float) -> None:
-        self._is_turn_scheduled, started = False, 0
-        turn_s, cpu_s = time.monotonic() - scheduled_at, time.thread_time() - scheduled_at_cpu_s
-        self._spare_cpu_s = _DECAY * self._spare_cpu_s + cpu_s - _STARVED_CORES * turn_s
-        is_starved = self._spare_cpu_s < 0
-        earned = cpu_s // _CPU_SECONDS_PER_HANDSHAKE if is_starved else HANDSHAKES_PER_TURN
-        most = min(max(earned, 1), HANDSHAKES_PER_TURN) if self._queue else 1
+        self._is_turn_scheduled, now = False, time.monotonic()
+        turn_s, cpu_s = now - scheduled_at, time.thread_time() - scheduled_at_cpu_s
+        if turn_s > SLOW_TURN_SECONDS and cpu_s < _STARVED_CORES * turn_s:
+            self._starved_until = now + STARVED_SECONDS
+        is_slow = turn_s > SLOW_TURN_SECONDS or now < self._starved_until
+        most = HANDSHAKES_PER_TURN if self._queue else 1
+        self._pace = FIRST_PACE if is_slow else min(self._pace * _PACE_GROWTH, most)
+        self._allowance = min(self._allowance + self._pace, most)
         queue = self._queue or self._standbys
-        while queue and started < most:
+        while queue and self._allowance >= 1:
             pending = next(iter(queue))
             if self._loop.time() > pending.accepted_at + OVERDUE_SECONDS and not pending.has_left():
                 pending = next(reversed(queue))
@@ -188,8 +217,11 @@ class TlsListener:
                 pending.end()
             else:
                 pending.start_handshake(self._handshake_s)
-                started += 1
-        self._schedule_turn()
+                self._allowance -= 1
+        if self._queue or self._standbys or self._allowance < 1:
+            self._schedule_turn()
+        else:
+            self._pace, self._allowance = FIRST_PACE, 1.0
         if self._awaits_queue and not (self._queue or self._is_closed):
             self._awaits_queue = False
             self._resume()
@@ -208,7 +240,7 @@ class TlsListener:
 class _PendingConnection:
     """A connection from accept to the end of its handshake."""
 
-    def __init__(self, listener: TlsListener, connection: socket.socket, address: str) -> None:
+    def __init__(self, listener: Listener, connection: socket.socket, address: str) -> None:
         self._listener = listener
         self._socket = connection
         self._address = address
@@ -240,6 +272,13 @@ class _PendingConnection:
             self._answer_plainly()
         self.end("does not speak TLS" if first else "")
 
+    def wants_websocket(self) -> bool:
+        """Return whether a WebSocket handshake has arrived already, as it has at a busy member."""
+        try:
+            return self._socket.recv(len(_UPGRADE), socket.MSG_PEEK) == _UPGRADE
+        except OSError:
+            return False
+
     def has_left(self) -> bool:
         """Return whether the client has closed the connection, although its hello is unread."""
         if not _HUNG_UP:
@@ -249,8 +288,19 @@ class _PendingConnection:
         return bool(poll.poll(0))
 
     def start_handshake(self, seconds: float) -> None:
-        """Hand the connection to the event loop, which does the handshake."""
-        self._task = self._loop.create_task(self._shake_hands(seconds))
+        """Hand the connection to the event loop, which does the TLS handshake if there is one."""
+        credentials = self._listener.credentials
+        opening = self._shake_hands(credentials, seconds) if credentials else self._open_plainly()
+        self._task = self._loop.create_task(opening)
+
+    async def _open_plainly(self) -> None:
+        try:
+            await self._loop.connect_accepted_socket(self._listener.make, self._socket)
+        except OSError:
+            self._socket.close()
+        finally:
+            self._task = None
+            self._listener.discard(self)
 
     def _answer_plainly(self) -> None:
         with contextlib.suppress(OSError):
@@ -258,14 +308,14 @@ class _PendingConnection:
             self._socket.recv(65_536)
             self._socket.send(self._listener.plain)
 
-    async def _shake_hands(self, seconds: float) -> None:
+    async def _shake_hands(self, credentials: TlsCredentials, seconds: float) -> None:
         listener = self._listener
         reason = ""
         try:
             await self._loop.connect_accepted_socket(
-                lambda: _Admission(listener, self._address),
+                lambda: _Admission(listener, credentials, self._address),
                 self._socket,
-                ssl=listener.credentials.server,
+                ssl=credentials.server,
                 ssl_handshake_timeout=seconds,
             )
         except ssl.SSLError as error:
@@ -300,8 +350,9 @@ class _PendingConnection:
 class _Admission(asyncio.Protocol):
     """Checks the remote certificate before the application sees the connection."""
 
-    def __init__(self, listener: TlsListener, address: str) -> None:
+    def __init__(self, listener: Listener, credentials: TlsCredentials, address: str) -> None:
         self._listener = listener
+        self._credentials = credentials
         self._address = address
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -309,7 +360,7 @@ class _Admission(asyncio.Protocol):
         connected = cast("asyncio.Transport", transport)
         listener = self._listener
         connection = connected.get_extra_info("ssl_object")
-        problem = listener.credentials.admit(connected)
+        problem = self._credentials.admit(connected)
         if not problem:
             protocol: Any = listener.make()
             connected.set_protocol(protocol)
