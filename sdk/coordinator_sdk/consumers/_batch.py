@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 UNSTARTED_SECONDS = 1.0
 """How long a consumer keeps a prefetched message before it returns it to the group."""
+UNREPORTED_SECONDS = 0.05
+"""How long the report of a start waits for another request. A message that is settled sooner
+costs the cluster one write instead of two."""
 TIMED_OUT = "its ack_within had expired"
 
 
@@ -81,11 +84,14 @@ class ReceivedBatch:
         else:
             message.is_begun = True
             message.expires_at = moment + self.ack_within
-            self._request().begun.append(message.number)
+            message.report_at = moment + UNREPORTED_SECONDS
+            # A crash on the last try should count, and the cluster must not take the message back.
+            if message.is_last_try or message.report_at >= self.start_by:
+                self._request()
         if self.consumer._time_limit is not None:
             message.limit_at = moment + self.consumer._time_limit
         renewal_at = self._renewed_at + self.ack_within / 3
-        self.check_at(min(message.expires_at, message.limit_at, renewal_at))
+        self.check_at(min(message.expires_at, message.limit_at, message.report_at, renewal_at))
 
     def extend(self, message: MessageState) -> asyncio.Future[Sequence[int]]:
         """Restart the ``ack_within`` of one message."""
@@ -122,6 +128,10 @@ class ReceivedBatch:
                 message.time_out(reason, is_held=False)
             else:
                 earliest = min(earliest, message.limit_at, message.expires_at)
+                if message.report_at <= moment:
+                    self._request()
+                else:
+                    earliest = min(earliest, message.report_at)
         if self.messages and moment >= self._renewed_at + self.ack_within / 3:
             running = [message for message in self.messages.values() if message.is_in_use]
             self._extended += [message.number for message in running]
@@ -155,7 +165,7 @@ class ReceivedBatch:
     # ------------------------------------------------------------- reporting
 
     def _request(self) -> MessageSettle:
-        """Return this turn's request."""
+        """Return this turn's request, which also reports all starts so far."""
         if self._next_request is None:
             consumer = self.consumer
             self._next_request = MessageSettle(
@@ -209,7 +219,9 @@ class ReceivedBatch:
         del self.consumer._unsent[self]
         unawaited, self.unawaited = self.unawaited, []
         body.extend, self._extended = self._extended, []
-        body.begun = [number for number in body.begun if number in self.messages]
+        body.begun = [each.number for each in self.messages.values() if each.report_at < math.inf]
+        for number in body.begun:
+            self.messages[number].report_at = math.inf
         try:
             limit = NO_TIMEOUT if self.is_lost else self.ack_within
             call = self.consumer._link.call_unasked(body, limit)

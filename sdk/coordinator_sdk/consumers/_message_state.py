@@ -50,12 +50,13 @@ class MessageState:
     ========  ==========  ========================================================================
 
     Attributes:
-        is_begun: Whether the cluster has been told that work on it has started.
+        is_begun: Whether work on it has started, or the cluster counts it as started.
         is_dead_letter: Whether it has failed on its last try; this only words the log.
         is_in_handler: Whether `Consumer.handle` runs it, as opposed to the program's own loop.
             The end of its body then awaits the acknowledgement only if writes are attached.
         expires_at: When its ``ack_within`` ends, in the time of the event loop.
         limit_at: When its ``time_limit`` ends.
+        report_at: When its start is reported at the latest; infinite if no report is due.
         lost: The event that the handle offers, once the program has asked for it.
         taken_by: Who has read it, in which read, and the handle that the reader got.
         body: Cancels its ``async with`` after a loss.
@@ -78,6 +79,7 @@ class MessageState:
     is_in_handler = False
     expires_at = math.inf
     limit_at = math.inf
+    report_at = math.inf
 
     def __init__(self, batch: ReceivedBatch, delivery: Delivery, is_begun: bool) -> None:
         self.batch = batch
@@ -90,6 +92,11 @@ class MessageState:
     def is_open(self) -> bool:
         """Whether it is neither settled nor lost."""
         return not (self.is_settled or self.is_lost)
+
+    @property
+    def is_last_try(self) -> bool:
+        """Whether a failure would make it a dead letter."""
+        return 0 < self.batch.consumer._tries <= self.tries + 1
 
     @property
     def is_in_use(self) -> bool:
@@ -226,7 +233,7 @@ class MessageState:
 
     def _fail_try(self, reason: str) -> GivenBack:
         """Note whether the failed try was the last one, and return its report."""
-        self.is_dead_letter = 0 < self.batch.consumer._tries <= self.tries + 1
+        self.is_dead_letter = self.is_last_try
         return GivenBack(self.number, reason)
 
     def interrupt(self) -> None:
