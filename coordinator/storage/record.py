@@ -25,6 +25,7 @@ written.
 
 import hashlib
 import struct
+from functools import reduce
 from typing import Final, NamedTuple
 
 import google_crc32c
@@ -114,13 +115,19 @@ def salt_of(log_id: bytes, sequence: int) -> int:
 
 def build_record(pieces: list[bytes], salt: int, epoch: int, previous_end: int) -> bytes:
     """Return the record that holds the given encoded batches, in order."""
+    body = [_ARRAY_32.pack(0xDD, len(pieces)), *pieces, CLOSING]
+    record = _with_header(body, salt, epoch, previous_end)
+    if len(record) - HEADER_BYTES < SECTOR_BYTES or record.find(_ZEROS, HEADER_BYTES) < 0:
+        return record
+    body = [bytes((MASKED,)), _masked(record[HEADER_BYTES + 1 : -1], salt), CLOSING]
+    return _with_header(body, salt, epoch, previous_end)
+
+
+def _with_header(body: list[bytes], salt: int, epoch: int, previous_end: int) -> bytes:
+    """Join a header and the parts of a body, which are copied only once."""
     extend = google_crc32c.extend
-    body = b"".join((_ARRAY_32.pack(0xDD, len(pieces)), *pieces, CLOSING))
-    if len(body) >= SECTOR_BYTES and _ZEROS in body:
-        body = b"".join((bytes((MASKED,)), _masked(body[1:-1], salt), CLOSING))
-    fields = _FIELDS.pack(len(body), extend(salt, body), epoch, previous_end)
-    checksum = _CHECKSUM.pack(extend(salt, fields))
-    return b"".join((MAGIC, checksum, fields, body))
+    fields = _FIELDS.pack(sum(map(len, body)), reduce(extend, body, salt), epoch, previous_end)
+    return b"".join((MAGIC, _CHECKSUM.pack(extend(salt, fields)), fields, *body))
 
 
 def _masked(data: bytes, salt: int) -> bytes:

@@ -1,5 +1,7 @@
 """The byte format of records and segments."""
 
+import tracemalloc
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -107,3 +109,19 @@ def test_failed_creation_leaves_nothing():
     assert files.size(fd) == (2 << 20) + 5
     files.crash()
     assert files.names("log") == []
+
+
+def test_a_large_batch_is_copied_once_into_its_record() -> None:
+    piece = b"x" * 1_000_000
+    tracemalloc.start()
+    try:
+        record.build_record([piece], 5, 1, 2)
+        assert tracemalloc.get_traced_memory()[1] < 1.5 * len(piece)
+    finally:
+        tracemalloc.stop()
+
+
+def test_a_run_of_zeros_across_two_batches_is_masked() -> None:
+    zeros = bytes(record.SECTOR_BYTES // 4)
+    made = record.build_record([b"x" * 500 + zeros, zeros + b"x"], 5, 1, 2)
+    assert made[record.HEADER_BYTES] == record.MASKED
