@@ -61,6 +61,8 @@ def admit(txn: DomainTxn, command: TopicPublish, record: model.TopicRecord | Non
     """
     namespace, topic = command.namespace, command.topic
     size = model.stored_bytes(model.message_bytes(command.payload, command.headers), 1, topic)
+    if not (records.is_tight_at(txn.live_bytes + size, txn.quota_bytes) or txn.gauges(namespace)):
+        return  # The cluster has room, and the namespace has no quota.
     added = {"bytes": size, "objects": 1, "overhead_bytes": 0}
     is_tight, is_burst, unsurveyed = False, False, list[tuple[str, Gauge]]()
     for scope in (namespace, CLUSTER):

@@ -11,6 +11,7 @@ A scope that has marks also has the second record, so that a new leader finds th
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -37,6 +38,7 @@ INDEX_BYTES: Final = 2 * (OVERHEAD_BYTES + 80)
 _decode_levels = msgspec.msgpack.Decoder(list[int]).decode
 
 
+@lru_cache(maxsize=256)
 def levels_key(scope: str) -> bytes:
     """Return the key of the surveyed levels of a scope."""
     return model.key_of("surveyed", scope, "")
@@ -61,7 +63,12 @@ def default_level(gauge: Gauge) -> int:
 
 def is_tight(gauge: Gauge, added: int = 0) -> bool:
     """Return whether so much of a limit is used that messages must share it."""
-    return 4 * (gauge.used + added) >= 3 * gauge.limit
+    return is_tight_at(gauge.used + added, gauge.limit)
+
+
+def is_tight_at(used: int, limit: int) -> bool:
+    """Like `is_tight`, for a usage and its limit."""
+    return 4 * used >= 3 * limit
 
 
 def yields(view: Records, namespace: str, topic: str, record: model.TopicRecord) -> bool:
