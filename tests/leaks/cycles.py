@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from coordinator_sdk.errors import CoordinatorError
+from coordinator_sdk.protocol._owners import LEADER, entries_of
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, ConsumerGroupSet, GivenBack
@@ -122,8 +123,10 @@ class Round:
 
 
 async def services(round: Round) -> None:
-    await round.do("services.register", instance=round.name, address="127.0.0.1", port=1)
-    await round.read("services")
+    place = {"address": "127.0.0.1", "port": 1, "metadata": entries_of(LEADER + round.name, 1, 1)}
+    await round.do("services.register", instance=round.name, **place)
+    await round.read("services", but=("services.owner",))
+    await round.do("services.owner", leader=round.name)
     await round.follow("services.watch", service=round.name)
     await round.do("services.set_status", status="maintenance", reason="repair")
     await round.do("services.set_status", status="passing")  # Maintenance outlasts an instance.
@@ -183,6 +186,8 @@ async def consumers(round: Round) -> None:
     first, _ = (await round.do("consumers.dead")).letters
     await round.do("consumers.replay", ids=[first.id])
     await round.do("consumers.drop")
+    await round.do("consumers.replay_all")
+    await round.do("consumers.drop_all")
     await round.do("consumers.rewind")
     await round.do("consumers.remove")
     await round.do("topics.delete")
