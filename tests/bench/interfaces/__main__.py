@@ -8,7 +8,9 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import sys
 import tempfile
+import time
 import urllib.request
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -34,8 +36,8 @@ INTERFACES: Final = {
 }
 READERS: Final = "readers"
 PARTS: Final = [*sorted({*map(operations.family_of, operations.KINDS)}), READERS]
-FILES_PER_READER: Final = 16
-"""Each synchronous client has an event loop of its own."""
+OTHER_FILES: Final = 2000
+"""The open files beside the readers' sockets, such as the event loops of synchronous clients."""
 
 
 @contextlib.contextmanager
@@ -66,6 +68,10 @@ def _routes(url: str, token: str) -> dict[str, str]:
     return {tag: by_id[id] for tag, id in ids.items() if id in by_id}
 
 
+def _announce(step: str) -> None:
+    print(f"{time.strftime('%T')} {step}", file=sys.stderr, flush=True)
+
+
 async def measure(
     target: Target, parts: Sequence[str], names: Sequence[str], rounds: int, readers: int
 ) -> str:
@@ -81,12 +87,14 @@ async def measure(
             if size == LARGE:
                 await large.populate(shared, session)
             for number in range(rounds):
+                _announce(f"round {number + 1} with {size} inputs")
                 for interface in interfaces:
                     if not (number and isinstance(interface, Coordctl)):
                         await operations.run_cycles(shared, session, interface, table, size, parts)
         for count in (1, readers) if READERS in parts else ():
             for kind in kinds:
                 if count == 1 or kind.readers_max > 1:
+                    _announce(f"{kind.name} with {count} readers")
                     await time_deliveries(shared, kind(target), table, count, rounds)
     lines = ["Median CPU time in microseconds, as member / client:", "", table.text(names), ""]
     for reason, tags in operations.missing(table, interfaces, parts).items():
@@ -109,7 +117,7 @@ def main() -> None:
         parser.error(f"parts: {', '.join(sorted(unknown))} must be among {', '.join(PARTS)}")
     if min(options.rounds, options.readers) < 1:
         parser.error("--rounds and --readers must be at least 1")
-    raise_limit(FILES_PER_READER * options.readers)
+    raise_limit(options.readers + OTHER_FILES)
     names = list(dict.fromkeys([BASELINE, *options.only]))
     with member() as target:
         parts = options.parts or PARTS

@@ -4,6 +4,8 @@ import { createInterface } from "node:readline";
 
 import { connect } from "../../../sdk/typescript/src/index.ts";
 
+const AT_ONCE = 20;
+
 const connections = [];
 let streams = [];
 /** The CPU time at the end of the last command; items may arrive before `receive` is called. */
@@ -11,7 +13,11 @@ let idleSince;
 
 const commands = {
   async connect(endpoints, token, count) {
-    while (connections.length < count) connections.push((await connect({ endpoints, token })).connection);
+    while (connections.length < count) {
+      const length = Math.min(AT_ONCE, count - connections.length);
+      const clients = await Promise.all(Array.from({ length }, () => connect({ endpoints, token })));
+      connections.push(...clients.map((client) => client.connection));
+    }
   },
 
   call: (op, params) => connections[0].call(op, params),

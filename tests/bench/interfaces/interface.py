@@ -7,10 +7,13 @@ import contextlib
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple, TypeVar
 
 from tests.bench.meter import cpu_seconds_of
 
+T = TypeVar("T")
+
+AT_ONCE = 20
 SETTLE_SECONDS = 0.001
 """The clock of another process is exact only once that process sleeps."""
 
@@ -40,6 +43,14 @@ class Cost(NamedTuple):
 def tag_of(request: Any) -> str:
     """Return the name of the operation of a request or a request type."""
     return str(request.__struct_config__.tag)
+
+
+async def repeated(connect: Callable[[], Awaitable[T]], count: int) -> list[T]:
+    """Open connections, several at a time, so that the client and the member work in parallel."""
+    opened: list[T] = []
+    while left := count - len(opened):
+        opened += await asyncio.gather(*(connect() for _ in range(min(left, AT_ONCE))))
+    return opened
 
 
 class Interface:

@@ -14,7 +14,7 @@ from websockets.asyncio.client import connect
 from coordinator.api.http.targets import path_names
 from coordinator.api.limits.settings import Limits
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
-from tests.bench.interfaces.interface import Interface, tag_of
+from tests.bench.interfaces.interface import Interface, repeated, tag_of
 from tests.leaks.front_ends import _error, _result, http_request, params_of
 from tests.support import nodejs, production
 from tests.support.named import NamedSocket
@@ -44,12 +44,14 @@ class JsonSocket(_Json):
         url = f"{self.target.url.replace('https', 'wss')}/v1/ws"
         options: dict[str, Any] = {"ssl": production.client_context(), "proxy": None}
         options |= {"subprotocols": [SUBPROTOCOL_NAMED], "max_size": None, "compression": None}
-        self._sockets = list[NamedSocket]()
-        self._streams: list[tuple[NamedSocket, int]] = []
-        for _ in range(count):
+
+        async def logged_in() -> NamedSocket:
             socket = NamedSocket(await self.stack.enter_async_context(connect(url, **options)))
             await socket.call("auth.reauthenticate", {"token": self.target.token})
-            self._sockets.append(socket)
+            return socket
+
+        self._sockets = await repeated(logged_in, count)
+        self._streams: list[tuple[NamedSocket, int]] = []
 
     async def call(self, encoded: Any) -> Any:
         self._sockets[0].unread.clear()  # Nobody reads the changes of tickets.
@@ -124,13 +126,16 @@ class Http(_Json):
     async def close_streams(self) -> None:
         """Replace the connections, because only hanging up ends a stream."""
         self._disconnect()
+        self._connections = await repeated(self._connect, self._count)
+
+    async def _connect(self) -> Raw:
         address, context = urlsplit(self.target.url), production.client_context()
-        for _ in range(self._count):
-            ends = await asyncio.open_connection(
-                address.hostname, address.port, ssl=context, limit=LINE_BYTES_MAX
-            )
-            self._connections.append(Raw(*ends))
-            await self._connections[-1].request("GET", "/livez")  # This ends the handshake.
+        ends = await asyncio.open_connection(
+            address.hostname, address.port, ssl=context, limit=LINE_BYTES_MAX
+        )
+        connection = Raw(*ends)
+        await connection.request("GET", "/livez")  # The member has then finished its handshake.
+        return connection
 
 
 async def _read_chunks(reader: asyncio.StreamReader) -> bytes:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
@@ -13,7 +12,7 @@ from coordinator_sdk import TLS, Client, Token, sync
 from coordinator_sdk._blocking.wrappers import unwrap
 from coordinator_sdk._connection.client_stream import ClientStream
 from coordinator_sdk._parts.reader import Reader
-from tests.bench.interfaces.interface import Interface
+from tests.bench.interfaces.interface import Interface, repeated
 from tests.support import production
 
 TIMEOUT_SECONDS = 120
@@ -43,7 +42,7 @@ class AsyncClient(Interface):
     async def connect(self, count: int) -> None:
         trust, auth = TLS(production.certificate("ca")), Token(self.target.token)
         options = {"tls": trust, "auth": auth, "timeout": TIMEOUT_SECONDS}
-        self._clients = [await self._connect(options) for _ in range(count)]
+        self._clients = await repeated(partial(self._connect, options), count)
         self._readers: list[tuple[Any, Reader[bytes]]] = []
 
     async def _connect(self, options: dict[str, Any]) -> Any:
@@ -79,12 +78,13 @@ class SyncClient(AsyncClient):
     """The synchronous client. It blocks the benchmark's loop, as a thread would add to its cost."""
 
     name = "sync"
+    readers_max = 100
+    """Each has a thread and an event loop, and sends the member the same as `AsyncClient`."""
 
     def obstacle(self, tag: str) -> str:
         return "It would block the client that replies." if tag == "topics.request" else ""
 
     async def _connect(self, options: dict[str, Any]) -> Any:
-        await asyncio.sleep(0)  # The other connections of the benchmark must answer pings.
         return self.stack.enter_context(sync.Client(self.target.url, **options))
 
     async def _run(self, client: Any, work: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
