@@ -89,7 +89,9 @@ class Http(_Json):
 
     def _disconnect(self) -> None:
         while self._connections:
-            self._connections.pop().writer.transport.abort()
+            writer = self._connections.pop().writer
+            writer.close()
+            writer.transport.abort()
 
     def obstacle(self, tag: str) -> str:
         return "" if tag in self.target.routes else "It has no route."
