@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import unquote_to_bytes
 
 from fastapi import APIRouter, FastAPI, Request, Response
@@ -21,6 +22,7 @@ from coordinator.api.http.errors import answer_error
 from coordinator.api.http.headers import age_header
 from coordinator.api.http.list_cache import ListCache
 from coordinator.api.http.models import invalid_field
+from coordinator.api.http.route_index import RouteIndex, section_of
 from coordinator.api.http.routes import router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
@@ -144,6 +146,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
         openapi_url=None,  # FastAPI would build it in one turn of the event loop.
         redirect_slashes=False,
     )
+    app.state = cast("Any", SimpleNamespace())  # Reading from Starlette's is many times slower.
     app.state.node, app.state.dispatcher = node, dispatcher
     app.state.serving, app.state.metrics = serving, metrics
     app.state.pre_stop = PreStop(node)
@@ -154,7 +157,6 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
 
         serving.etcd_v2 = V2Api(serving).serve
     app.state.list_cache = list_cache = ListCache()
-    node.on_machine.append(list_cache.answers.clear)  # Another state may have the same revision.
     serving.shortcut = Shortcut(serving, list_cache)
     app.state.pages, app.state.manual = Pages(page_folder), Pages(manual_folder, MANUAL)
     for router in (
@@ -172,6 +174,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     app.add_route("/openapi.json", description.answer, include_in_schema=False)
     socket_description = Description(partial(write_asyncapi, serving.params, node.turns))
     app.add_route("/asyncapi.json", socket_description.answer, include_in_schema=False)
+    app.router.middleware_stack = RouteIndex(app.router)
     app.add_exception_handler(CoordinatorError, _on_api_error)
     app.add_exception_handler(RequestValidationError, _on_validation_error)
     app.add_exception_handler(HTTPException, _on_http_error)
@@ -283,11 +286,11 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
 
 def _similar_routes(request: Request) -> str:
     """Describe the routes whose paths begin with the same two segments as the request's."""
-    start = request.scope["path"].split("/", 3)[:3]
+    start = section_of(request.scope["path"])
     routes = [
         f"{min(route.methods)} {route.path_format}"
         for route in request.app.router.routes
-        if getattr(route, "methods", None) and route.path.split("/", 3)[:3] == start
+        if getattr(route, "methods", None) and section_of(route.path) == start
     ]
     if routes:
         return f"similar routes are {', '.join(routes)}"

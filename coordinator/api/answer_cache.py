@@ -2,43 +2,47 @@
 
 An entry is valid while the records that it was built from are the live ones. Checking that is much
 cheaper than building the answer.
+
+All interfaces share one cache, in which each keeps answers in the form that it sends. No entry
+depends on the caller: `coordinator.api.listing` authorizes each request before it looks one up.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
 import msgspec
-from msgspec import Raw, Struct
+from msgspec import Struct
 
+from coordinator.api.long_answers import with_encoded_list
 from coordinator.state.keyspace.records import SYSTEM
-from coordinator_sdk.protocol.codec import MSGPACK
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
 
     from coordinator.api.reading import KeyRange
     from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator_sdk.protocol.codec import ServerCodec
     from coordinator_sdk.protocol.kv import KeyValue
 
 ITEMS_MIN: Final = 50
 """Shorter lists are not cached: building them is as fast as looking them up."""
 RECORDS_MAX: Final = 2000
 """Answers that depend on more records are not cached."""
-ANSWERS_MAX: Final = 16
-BYTES_MAX: Final = 1 << 20
-"""The number of cached answers, and the size of one."""
+ANSWER_BYTES: Final = 32 << 20
+"""The size of all cached answers, with the records that they were built from."""
+ENTRY_OVERHEAD_BYTES: Final = 1024
+RECORD_OVERHEAD_BYTES: Final = 200
 
 ValueT = TypeVar("ValueT")
 
-key_of = msgspec.msgpack.Encoder().encode
-"""Returns the key under which the answer to a request is cached."""
+_encode = msgspec.msgpack.Encoder().encode
 
 
 class AnswerStore(Protocol):
-    """A cache of answers, in the form in which one kind of connection sends them."""
+    """Keeps answers in the `AnswerCache`, in the form that one kind of connection sends."""
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """Return the cached answer to a request, if it is still valid.
@@ -102,21 +106,25 @@ class SizedLru(Generic[ValueT]):
 
 
 @dataclass(slots=True)
-class _Entry(Generic[ValueT]):
-    answer: ValueT
+class _Entry:
+    answer: Any
     records: list[KeyValue]
     valid_at: int = -1
     """The last revision at which ``records`` were found to be the live ones."""
 
 
-class ValidAnswers(SizedLru[_Entry[ValueT]]):
-    """Answers in any encoding, each of which is served only while its records are the live ones."""
+class AnswerCache(SizedLru[_Entry]):
+    """Answers by form and request; each is served only while its records are the live ones."""
+
+    def __init__(self) -> None:
+        super().__init__(ANSWER_BYTES)
 
     def find(
-        self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]
-    ) -> ValueT | None:
+        self, form: str, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]
+    ) -> Any:
         """Return the answer to a request, if the records in ``ranges`` have not changed since."""
-        found = self._entries.get(key := key_of(request))  # Inlines `get`: this path is hot.
+        key = form, _encode(request)
+        found = self._entries.get(key)  # Inlines `get`: this path is hot.
         if found is None:
             return None
         entry = found[0]
@@ -128,24 +136,26 @@ class ValidAnswers(SizedLru[_Entry[ValueT]]):
         self._entries.move_to_end(key)
         return entry.answer
 
-    def keep(self, key: bytes, answer: ValueT, records: list[KeyValue], size: int) -> None:
-        """Store an answer under the `key_of` its request, with all records that it depends on."""
-        self.put(key, _Entry(answer, records), size)
+    def keep(
+        self, form: str, request: Struct, answer: Any, size: int, records: list[KeyValue]
+    ) -> None:
+        """Store an answer of ``size`` bytes, with all records that it depends on."""
+        encoded = _encode(request)
+        size += ENTRY_OVERHEAD_BYTES + len(encoded)
+        size += sum(RECORD_OVERHEAD_BYTES + len(one.key) + len(one.value) for one in records)
+        self.put((form, encoded), _Entry(answer, records), size)
 
 
-class AnswerCache:
-    """An LRU cache of answers by request; their lists are stored as MessagePack."""
+class EncodedLists:
+    """The `AnswerStore` of a WebSocket: the list of an answer is kept in the connection's codec."""
 
-    def __init__(self) -> None:
-        self._answers: ValidAnswers[Struct] = ValidAnswers(ANSWERS_MAX)
-
-    def clear(self) -> None:
-        """Remove all answers; a state that replaces this one may have the same revision."""
-        self._answers.clear()
+    def __init__(self, cache: AnswerCache, codec: ServerCodec) -> None:
+        self._cache = cache
+        self._codec = codec
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """See `AnswerStore.get`."""
-        answer = self._answers.find(keyspace, request, ranges)
+        answer: Struct | None = self._cache.find(self._codec.name, keyspace, request, ranges)
         if answer is not None and "revision" in answer.__struct_fields__:
             return msgspec.structs.replace(answer, revision=keyspace.revision)
         return answer
@@ -162,10 +172,9 @@ class AnswerCache:
         items = getattr(answer, field)
         if len(items) < ITEMS_MIN or (records := live_records(keyspace, ranges)) is None:
             return answer
-        encoded = Raw(MSGPACK.encode_value(items))
-        answer = msgspec.structs.replace(answer, **{field: encoded})
-        if len(encoded) <= BYTES_MAX:
-            self._answers.keep(key_of(request), answer, records, size=1)  # The bound is a count.
+        codec = self._codec
+        answer = with_encoded_list(codec, answer, field, codec.encode_items(answer, field, items))
+        self._cache.keep(codec.name, request, answer, len(getattr(answer, field)), records)
         return answer
 
 

@@ -15,8 +15,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from msgspec import Raw, Struct
+from msgspec import Struct
 
+from coordinator.api.answer_cache import EncodedLists
 from coordinator.api.error_wording import for_client
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.settings import Limits
@@ -44,7 +45,7 @@ from coordinator_sdk.protocol.codec import MSGPACK, ServerCodec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
-    from coordinator.api.answer_cache import AnswerStore
+    from coordinator.api.answer_cache import AnswerCache, AnswerStore
     from coordinator.api.grants import NewGrants
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
@@ -125,9 +126,9 @@ class Responder:
         """Free all that belongs to request ``id``; call it for a request that gets no answer."""
         raise NotImplementedError
 
-    def answer_store(self, shared: AnswerStore) -> AnswerStore | None:
-        """Return where its answers are cached, if anywhere; ``shared`` has them as MessagePack."""
-        return shared if self.encodes_answers and self.codec is MSGPACK else None
+    def answer_store(self, cache: AnswerCache) -> AnswerStore | None:
+        """Return how its answers are kept in the member's cache; None if they are not."""
+        return EncodedLists(cache, self.codec) if self.encodes_answers else None
 
     def defer(self, work: Callable[[], None]) -> bool:
         """Call ``work`` once the client has read what was sent.
@@ -241,8 +242,7 @@ class Connection(Responder):
         value = await encoded_in_turns(self.node, self.codec, item)
         open_ids = [id for id in ids if id in self.streams]  # Some may have ended meanwhile.
         if open_ids:
-            encoded = bytes(value) if isinstance(value, Raw) else self.codec.encode_value(value)
-            self.deliver(open_ids, 0, encoded)
+            self.deliver(open_ids, 0, self.codec.encode_value(value))
 
     def deliver(self, ids: Sequence[int], revision: int, batch: bytes) -> None:
         """Send an encoded item, such as all events of one revision, to the streams ``ids``."""

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
-from msgspec import Struct
+from msgspec import Raw, Struct, structs
 
 if TYPE_CHECKING:
-    from msgspec import Raw
+    from collections.abc import Sequence
 
     from coordinator.node.node import Node
-    from coordinator_sdk.protocol.codec import ServerCodec
+    from coordinator_sdk.protocol.codec import ListEncoder
+
+StructT = TypeVar("StructT", bound=Struct)
 
 ITEMS_PER_TURN: Final = 1000
 """How many items of a list are encoded in one turn."""
@@ -25,8 +27,15 @@ def long_list_of(value: Struct) -> str:
     return ""
 
 
-async def encoded_in_turns(node: Node, codec: ServerCodec, value: Struct) -> Struct | Raw:
-    """Pre-encode a struct if it has a long list; `Codec.encode_result` takes either form."""
+def with_encoded_list(
+    codec: ListEncoder, value: StructT, field: str, parts: Sequence[bytes]
+) -> StructT:
+    """Return a copy of a struct with the parts of `ListEncoder.encode_items` in place of a list."""
+    return structs.replace(value, **{field: Raw(codec.join_items(parts))})
+
+
+async def encoded_in_turns(node: Node, codec: ListEncoder, value: StructT) -> StructT:
+    """Encode the long list of a struct, if it has one; only ``codec`` can encode the result."""
     field = long_list_of(value)
     if not field:
         return value
@@ -35,4 +44,4 @@ async def encoded_in_turns(node: Node, codec: ServerCodec, value: Struct) -> Str
     for start in range(0, len(items), ITEMS_PER_TURN):
         parts += codec.encode_items(value, field, items[start : start + ITEMS_PER_TURN])
         await node.turns.next()
-    return codec.encode_list(value, field, parts)
+    return with_encoded_list(codec, value, field, parts)

@@ -42,7 +42,10 @@ class StreamPosition:
         return revision
 
     def wanted(self, item: Struct) -> Struct | None:
-        """Return the part of an item that comes after the position; None if nothing does."""
+        """Return the part of an item that comes after the position; None if nothing does.
+
+        Other streams share the item, so it must not be changed.
+        """
         return item
 
 

@@ -9,6 +9,7 @@ from fastapi import Query, Request, Response
 
 from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
+from coordinator.api.http.json_writer import HTTP_JSON
 from coordinator.api.http.models import IdText
 from coordinator.api.http.routes import (
     ALWAYS,
@@ -176,7 +177,7 @@ async def _list(
     )
     cap_limit(body)
     at, result = await call(request, body)
-    return answer_json(request, result, at)
+    return answer_json(request, await HTTP_JSON.encode_in_turns(request.app.state.node, result), at)
 
 
 # ---------------------------------------------------------------- watching

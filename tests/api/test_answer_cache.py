@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,8 @@ from coordinator.api.reading import PinnedView
 from coordinator.domains.services.api import API as SERVICES
 from coordinator.domains.services.model import instance_key
 from coordinator.state.keyspace.records import SYSTEM
+from coordinator_sdk.protocol.codec import JSON, MSGPACK
+from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.services import (
     ServiceDeregister,
@@ -25,7 +28,9 @@ from coordinator_sdk.protocol.services import (
 )
 from coordinator_sdk.protocol.sessions import SessionOpen
 from tests.support.member import Running, running
+from tests.support.named import named_socket
 from tests.support.raw_clients import Socket
+from tests.support.users import guarded
 
 pytestmark = [pytest.mark.medium, pytest.mark.asyncio(loop_scope="module")]
 INSTANCES = 60
@@ -131,3 +136,83 @@ async def test_records_are_compared_once_for_each_revision_of_a_state(tmp_path: 
         assert await count() == INSTANCES
         member.node.containment.call_each(member.node.on_machine)
         assert await count() == INSTANCES - 1
+
+
+async def over_http(member: Running, token: str) -> list[str] | str:
+    headers = [("authorization", f"Bearer {token}")]
+    answer = await member.request("GET", "/v1/services/web/instances", headers=headers)
+    if answer.status != 200:
+        return str(answer.error["code"])
+    assert answer.json["revision"] == member.node.revision
+    return [one["instance"] for one in answer.json["instances"]]
+
+
+async def over_named_socket(member: Running, token: str) -> list[str] | str:
+    headers = {"authorization": f"Bearer {token}"}
+    async with named_socket(member.port, additional_headers=headers) as socket:
+        answer = await socket.ask("services.discover", {"service": "web"})
+    if answer["type"] == "error":
+        return str(answer["error"]["code"])
+    assert answer["result"]["revision"] == member.node.revision
+    return [one["instance"] for one in answer["result"]["instances"]]
+
+
+async def over_socket(codec: Any, member: Running, token: str) -> list[str] | str:
+    headers = {"authorization": f"Bearer {token}"}
+    async with member.web_socket(codec, additional_headers=headers) as socket:
+        answer = await socket.call(ServiceDiscover("default", "web"), ServiceDiscoverResult)
+    if isinstance(answer, Failure):
+        return answer.code
+    assert answer.revision == member.node.revision
+    return [one.instance for one in answer.instances]
+
+
+INTERFACES: list[Any] = [
+    over_http,
+    over_named_socket,
+    partial(over_socket, MSGPACK),
+    partial(over_socket, JSON),
+]
+
+
+async def test_no_interface_gets_a_stale_or_forbidden_answer(
+    tmp_path: Path, made: list[Any]
+) -> None:
+    """Each interface answers from the cache, but only a current list, and only to its readers."""
+    async with guarded(tmp_path, domains=[SERVICES]) as secured, secured.socket() as root:
+
+        async def everywhere(token: str) -> list[Any]:
+            return [await discover(secured.member, token) for discover in INTERFACES]
+
+        for user, service in (("reader", "web"), ("stranger", "other")):
+            right = {"action": "service:read", "namespace": "default", "name": service}
+            await secured.add_user(user, {"domain": right})
+        reader, stranger = await secured.token("reader"), await secured.token("stranger")
+        names = [f"i{number:02}" for number in range(INSTANCES)]
+        for name in names:
+            await root.call(ServiceRegister("default", "web", 0, name, permanent=True))
+        refused = ["permission_denied"] * len(INTERFACES)
+        for changes in (1, 2):
+            assert await everywhere(secured.root) == [names] * len(INTERFACES)
+            await root.call(Put(b"another", b"revision"))
+            assert await everywhere(reader) == [names] * len(INTERFACES)
+            assert await everywhere(stranger) == refused
+            assert len(made) == changes * len(INTERFACES)
+            await root.call(ServiceDeregister("default", "web", names.pop()))
+        assert await everywhere(reader) == [names] * len(INTERFACES)
+        assert (await secured.request("DELETE", "/v1/users/reader/roles/reader")).status == 200
+        assert await everywhere(reader) == refused
+
+
+async def test_a_list_with_hidden_items_is_not_shared(tmp_path: Path) -> None:
+    """Whoever may see only some services gets none of the others from the cache."""
+    async with guarded(tmp_path, domains=[SERVICES]) as secured, secured.socket() as root:
+        right = {"action": "service:read", "namespace": "default", "name": "s00"}
+        await secured.add_user("reader", {"domain": right})
+        for number in range(INSTANCES):
+            await root.call(ServiceRegister("default", f"s{number:02}", 0, "a", permanent=True))
+        reader = await secured.token("reader")
+        for token, count in ((secured.root, INSTANCES), (reader, 1), (secured.root, INSTANCES)):
+            headers = {"authorization": f"Bearer {token}"}
+            async with named_socket(secured.member.port, additional_headers=headers) as socket:
+                assert len((await socket.call("services.list"))["services"]) == count

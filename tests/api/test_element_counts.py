@@ -15,7 +15,6 @@ from pydantic import ValidationError
 
 from coordinator.api.checks import check_struct
 from coordinator.api.element_counts import LEASES_PER_RENEWAL, check_counts
-from coordinator.api.http.conversion import to_json
 from coordinator.api.http.params import ParamsReader
 from coordinator.api.limits.settings import Limits
 from coordinator.net.grpc.classes import METHODS
@@ -35,6 +34,7 @@ from coordinator_sdk.protocol.signals import SignalSend
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.support.call_counts import counted_calls
 from tests.support.member import few, running
+from tests.support.named import to_json
 from tests.support.steps import steps_of
 
 MANY = 20_000

@@ -11,7 +11,6 @@ from uuid import uuid4
 import pytest
 from playwright.sync_api import Browser
 
-from coordinator.api.http.conversion import to_json
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.dashboard.browser import headless, tab_of
@@ -19,6 +18,7 @@ from tests.docs.blocks import blocks
 from tests.docs.programs import Background
 from tests.domains.topics.bench import Bench
 from tests.domains.topics.forgetting import churn
+from tests.support.named import to_json
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
 

@@ -27,7 +27,7 @@ from coordinator_sdk.protocol.signals import TopicServe
 from tests.leaks.connection import RawConnection, connected
 from tests.leaks.member import ProductionMember
 from tests.support import production
-from tests.support.named import NamedSocket
+from tests.support.named import NamedSocket, to_json
 from tests.support.raw_clients import Answer, Raw
 from tests.support.waiting import until
 
@@ -73,7 +73,7 @@ class Target:
 
 def params_of(request: Any) -> dict[str, Any]:
     """Return the fields of a request that differ from their defaults, as JSON has them."""
-    params = conversion.to_json(request)
+    params = to_json(request)
     for part in conversion.plan_of(type(request)).fields:
         if part.default is not None and getattr(request, part.name) == part.default():
             del params[part.name]
@@ -245,7 +245,7 @@ class Http(Positional):
         route = target.member.app.state.dispatcher.operations[type(request)].route
         if route is None:
             return None
-        whole = conversion.to_json(request)
+        whole = to_json(request)
         params = params_of(request) | {name: whole[name] for name in path_names(route.place)}
         data = http_request(route.place, params, target.token)
         if _only_reads(request):

@@ -8,9 +8,17 @@ import json
 from collections.abc import AsyncIterator
 from typing import Any
 
+from msgspec import Struct
 from websockets.asyncio.client import ClientConnection, connect
 
+from coordinator.api.http.json_writer import HTTP_JSON
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
+
+
+def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:
+    """Return a struct as a JSON client sees it; ``named`` adds its tag as ``type``."""
+    plain: dict[str, Any] = json.loads(HTTP_JSON.encode(value, named=named))
+    return plain
 
 
 class NamedSocket:

@@ -1,4 +1,4 @@
-"""Convert the structs of the protocol to JSON objects, and validated request bodies to structs.
+"""How the structs of the protocol look as JSON, and how validated request bodies become structs.
 
 In the positional WebSocket subprotocols these structs are arrays. Over HTTP and in the named
 subprotocol they are objects, by these conventions:
@@ -7,30 +7,28 @@ subprotocol they are objects, by these conventions:
 * bytes are text with a field ``encoding`` beside them, ``utf-8`` or ``base64``;
 * a member of a union carries its name as ``type``;
 * the small enumerations of the keyspace are words.
+
+`json_writer` writes answers by the same plans.
 """
 
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from functools import lru_cache
+from typing import Any, TypeVar
 
 import msgspec
-from msgspec import Raw, Struct, inspect
+from msgspec import Struct, inspect
 from pydantic import BaseModel
 
 from coordinator.api.field_rules import invalid
-from coordinator.api.long_answers import ITEMS_PER_TURN, long_list_of
 from coordinator_sdk.protocol import auth, kv
 from coordinator_sdk.protocol.requests import BaseRequest
 
-if TYPE_CHECKING:
-    from coordinator.node.node import Node
-
 StructT = TypeVar("StructT", bound=Struct)
 
-_encode = msgspec.json.Encoder().encode
 ENUMS: dict[tuple[str, str], type[Any]] = {
     ("Range", "sort_order"): kv.SortOrder,
     ("Range", "sort_target"): kv.SortTarget,
@@ -83,7 +81,8 @@ class FieldPlan:
     type: inspect.Type
     encoding: str = ""
     """For bytes, the name of the field that holds the encoding."""
-    to_json: Callable[[Any], Any] | None = None
+    word_of: Callable[[int], str] | None = None
+    """For an enumeration, returns the word of a number."""
     from_json: Callable[[Any], Any] | None = None
     default: Callable[[], Any] | None = None
     """None if the field is required."""
@@ -131,9 +130,8 @@ def _field_plan(kind: type[Struct], part: inspect.Field) -> FieldPlan:
     if enum is not None:
         words = {int(member): str(member.name).lower() for member in enum.__members__.values()}
         numbers = {word: number for number, word in words.items()}
-        plan.to_json, plan.from_json = words.__getitem__, numbers.__getitem__
+        plan.word_of, plan.from_json = words.__getitem__, numbers.__getitem__
         return plan
-    plan.to_json = _to_json_of(part.type)
     plan.from_json = _from_json_of(part.type)
     return plan
 
@@ -152,36 +150,8 @@ def is_id(info: inspect.Type) -> bool:
     return isinstance(info, inspect.Metadata) and bool((info.extra or {}).get("id"))
 
 
-def _to_json_of(info: inspect.Type) -> Callable[[Any], Any] | None:
-    if is_id(info):
-        return format_id
-    if isinstance(info, inspect.StructType):
-        plan = plan_of(info.cls)
-        return lambda value: _object(plan, value, named=False)
-    if isinstance(info, inspect.ListType):
-        return _each(_to_json_of(info.item_type))
-    if isinstance(info, inspect.DictType):
-        return _each_value(_to_json_of(info.value_type))
-    if isinstance(info, inspect.UnionType):
-        options = [part for part in info.types if not isinstance(part, inspect.NoneType)]
-        if len(options) == 1:
-            return _optional(_to_json_of(options[0]))
-        return lambda value: (
-            None if value is None else _object(plan_of(type(value)), value, named=True)
-        )
-    return None
-
-
 def _each(inner: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
     return None if inner is None else lambda value: [inner(item) for item in value]
-
-
-def _each_value(inner: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
-    return None if inner is None else lambda value: {k: inner(v) for k, v in value.items()}
-
-
-def _optional(inner: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
-    return None if inner is None else lambda value: None if value is None else inner(value)
 
 
 def _from_json_of(info: inspect.Type) -> Callable[[Any], Any] | None:
@@ -205,9 +175,8 @@ def _from_json_of(info: inspect.Type) -> Callable[[Any], Any] | None:
 # ---------------------------------------------------------------- values
 
 
-def format_id(number: int) -> str:
-    """Write an id as 16 hexadecimal digits."""
-    return f"{number:016x}"
+format_id = lru_cache(1024)("{:016x}".format)
+"""Writes an id as 16 hexadecimal digits; most ids in a list or a header repeat."""
 
 
 def text_of(raw: bytes) -> tuple[str, str]:
@@ -232,65 +201,6 @@ def bytes_of(text: str, encoding: str = "utf-8", name: str = "value") -> bytes:
         raise invalid(name, f"is not valid {encoding}: {error}") from None
 
 
-def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:
-    """Convert a struct to plain values for JSON.
-
-    Args:
-        value: Any struct of the protocol.
-        named: Whether to add its tag as ``type``, as in a union.
-    """
-    return _object(plan_of(type(value)), value, named=named)
-
-
-def list_to_json(value: Struct, name: str, items: Sequence[Struct]) -> list[Any]:
-    """Convert some items of a struct's list ``name``, as `to_json` would convert them."""
-    (part,) = [part for part in plan_of(type(value)).fields if part.name == name]
-    assert part.to_json is not None
-    converted: list[Any] = part.to_json(items)
-    return converted
-
-
-async def to_json_in_turns(node: Node, value: Struct, *, named: bool = False) -> dict[str, Any]:
-    """Convert a struct like `to_json`; a long list is pre-encoded in turns with other requests."""
-    name = long_list_of(value)
-    if not name:
-        return to_json(value, named=named)
-    items = getattr(value, name)
-    parts: list[bytes] = []
-    for start in range(0, len(items), ITEMS_PER_TURN):
-        batch = items[start : start + ITEMS_PER_TURN]
-        parts.append(_encode(list_to_json(value, name, batch))[1:-1])
-        await node.turns.next()
-    plain = to_json(msgspec.structs.replace(value, **{name: []}), named=named)
-    return plain | {name: Raw(b"[%b]" % b",".join(parts))}
-
-
-def _object(plan: _Plan, value: Any, *, named: bool) -> dict[str, Any]:
-    result: dict[str, Any] = {}
-    if named and plan.tag is not None:
-        result["type"] = plan.tag
-    for part in plan.fields:
-        inner = getattr(value, part.name)
-        if part.encoding:
-            _put_bytes(result, part, inner)
-        else:
-            result[part.name] = inner if part.to_json is None else part.to_json(inner)
-    return result
-
-
-def _put_bytes(result: dict[str, Any], part: FieldPlan, value: Any) -> None:
-    if isinstance(value, bytes):
-        result[part.name], encoding = text_of(value)
-    else:
-        texts = [text_of(item) for item in value]
-        encoding = "base64" if any(how == "base64" for _, how in texts) else "utf-8"
-        if encoding == "base64":
-            texts = [(base64.b64encode(item).decode(), encoding) for item in value]
-        result[part.name] = [text for text, _ in texts]
-    if encoding == "base64" or part.encoding == "encoding":
-        result[part.encoding] = encoding
-
-
 def struct_of(kind: type[StructT], body: BaseModel | None = None, **rest: Any) -> StructT:
     """Build a struct from a validated body and from path and query parameters.
 
@@ -312,11 +222,11 @@ def struct_of(kind: type[StructT], body: BaseModel | None = None, **rest: Any) -
 
 def _struct(plan: _Plan, body: Any, rest: dict[str, Any] | None = None) -> Any:
     values: dict[str, Any] = dict(rest or {})
-    carried = type(body).model_fields if body is not None else {}
+    carried = vars(body) if body is not None else {}
     for part in plan.fields:
         if part.name not in carried:
             continue
-        value = getattr(body, part.name)
+        value = carried[part.name]
         if value is None and plan.kind.__name__ in RESETTABLE:
             continue
         if part.is_selection and not value and part.name in body.model_fields_set:

@@ -13,18 +13,17 @@ import hashlib
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import msgspec
 from fastapi import Request, Response
 from fastapi.telemetry import get_telemetry_data
+from msgspec import UNSET, Struct, structs
 
 from coordinator.api.answer_cache import RECORDS_MAX, live_records
 from coordinator.api.connection import Connection
-from coordinator.api.http.conversion import to_json, to_json_in_turns
 from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.errors import JSON_TYPE, NOSNIFF
 from coordinator.api.http.headers import member_headers
-from coordinator.api.http.list_cache import JsonList
-from coordinator.api.long_answers import long_list_of
+from coordinator.api.http.json_writer import HTTP_JSON
+from coordinator.api.long_answers import encoded_in_turns, long_list_of
 from coordinator.api.reading import resolve
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.codec import MSGPACK
@@ -32,12 +31,9 @@ from coordinator_sdk.protocol.codec import MSGPACK
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from msgspec import Struct
-
-    from coordinator.api.answer_cache import AnswerStore
+    from coordinator.api.answer_cache import AnswerCache, AnswerStore
     from coordinator.api.dispatch import Dispatcher
     from coordinator.api.http.credentials import Headers
-    from coordinator.api.http.list_cache import ListCache
     from coordinator.api.login.caller import Caller
     from coordinator.api.reading import KeyRange
     from coordinator.state.keyspace.keyspace import Keyspace
@@ -58,8 +54,27 @@ NOT_MODIFIED: Final = {
     "description": ("The list has not changed since the response with that `ETag`.")
 }
 """The OpenAPI response with status 304."""
+FORM: Final = "http"
+"""The form of a `JsonList` in the `AnswerCache`."""
 
-_encode = msgspec.json.Encoder().encode
+
+class JsonList(Struct, frozen=True):
+    """An answer as JSON, except for its revision, which advances with unrelated changes too.
+
+    Attributes:
+        fields: The JSON object without its opening brace and without ``revision``.
+        etag: The weak entity tag: a digest of ``fields``, so it is the same on every member.
+        has_revision: Whether the answer begins with ``revision``.
+    """
+
+    fields: bytes
+    etag: str
+    has_revision: bool
+
+    def body(self, revision: int) -> bytes:
+        """Return the whole answer, as read at a revision."""
+        start = b'{"revision":%d,' % revision if self.has_revision else b"{"
+        return start + self.fields
 
 
 class ListResponse(NamedTuple):
@@ -75,7 +90,6 @@ class ListRead(Connection):
 
     Args:
         dispatcher: Serves the request.
-        cache: The member's cache.
         caller: The identity of the client.
         request: The list query.
         headers: The request's HTTP headers.
@@ -85,7 +99,6 @@ class ListRead(Connection):
     def __init__(
         self,
         dispatcher: Dispatcher,
-        cache: ListCache,
         caller: Caller,
         request: Any,
         headers: Headers,
@@ -94,7 +107,7 @@ class ListRead(Connection):
         super().__init__(dispatcher.node, caller, MSGPACK, dispatcher.limits)
         self.clocks = {}
         self._dispatcher = dispatcher
-        self._cache = cache
+        self._cache = dispatcher.answers
         self._request = request
         self._headers = headers
         self._done = done
@@ -107,13 +120,14 @@ class ListRead(Connection):
         except Exception as error:
             self.fail(0, error)
 
-    def answer_store(self, shared: AnswerStore) -> AnswerStore:
+    def answer_store(self, cache: AnswerCache) -> AnswerStore:
         """See `Responder.answer_store`."""
         return self
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """See `AnswerStore.get`."""
-        return self._cache.answers.find(keyspace, request, ranges)
+        answer: JsonList | None = self._cache.find(FORM, keyspace, request, ranges)
+        return answer
 
     def put(
         self,
@@ -137,7 +151,7 @@ class ListRead(Connection):
         elif long_list_of(result):
             self.spawn(id, self._encode_in_turns(revision, result))
         else:
-            self._encode(revision, to_json(result))
+            self._encode(revision, result)
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
         self.end_request(id)
@@ -148,16 +162,18 @@ class ListRead(Connection):
         self._done(outcome)
 
     async def _encode_in_turns(self, revision: int, result: Struct) -> None:
-        self._encode(revision, await to_json_in_turns(self.node, result))
+        self._encode(revision, await encoded_in_turns(self.node, HTTP_JSON, result))
 
-    def _encode(self, revision: int, plain: dict[str, Any]) -> None:
-        has_revision = "revision" in plain
-        list_revision = plain.pop("revision", 0)
-        fields = _encode(plain)[1:]
+    def _encode(self, revision: int, result: Struct) -> None:
+        has_revision = "revision" in result.__struct_fields__
+        list_revision = getattr(result, "revision", 0)
+        if has_revision:
+            result = structs.replace(result, revision=UNSET)
+        fields = HTTP_JSON.encode(result)[1:]
         etag = f'W/"{hashlib.sha256(fields).hexdigest()[:32]}"'
         answer = JsonList(fields, etag, has_revision)
         if self._records is not None:
-            self._cache.keep_answer(self._request, answer, self._records)
+            self._cache.keep(FORM, self._request, answer, len(fields), self._records)
         self._respond(answer, revision, list_revision)
 
     def _respond(self, answer: JsonList, revision: int, list_revision: int) -> None:
@@ -193,9 +209,7 @@ async def serve_list(request: Request, body: Struct) -> Response:
     state, scope = request.app.state, request.scope
     caller = await caller_of(request)
     done: asyncio.Future[ListResponse] = asyncio.get_running_loop().create_future()
-    read = ListRead(
-        state.dispatcher, state.list_cache, caller, body, scope["headers"], partial(resolve, done)
-    )
+    read = ListRead(state.dispatcher, caller, body, scope["headers"], partial(resolve, done))
     try:
         read.start()
         response = await done
@@ -205,5 +219,5 @@ async def serve_list(request: Request, body: Struct) -> Response:
         state.list_cache.keep_request(scope, body)
     else:
         # OpenTelemetry records only what FastAPI serves, and a remembered URL bypasses FastAPI.
-        state.list_cache.requests.clear()
+        state.list_cache.clear()
     return Response(*response)

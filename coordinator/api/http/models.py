@@ -152,7 +152,7 @@ def item_model(kind: type[Struct]) -> type[BaseModel]:
 
 
 def answer_model(kind: type[Struct]) -> type[BaseModel]:
-    """Make the model that documents an answer; the answer itself is made by `to_json`."""
+    """Make the model that documents an answer; the answer itself is made by `json_writer`."""
     model: type[BaseModel] = _model(kind, kind.__name__, False)
     return model
 
@@ -265,8 +265,8 @@ def _shown_default(part: FieldPlan) -> Callable[[], Any]:
     if isinstance(value, bytes):
         shown = value.decode()
         return lambda: shown
-    if isinstance(part.type, inspect.IntType) and part.to_json is not None:
-        shown = part.to_json(value)
+    if part.word_of is not None:
+        shown = part.word_of(value)
         return lambda: shown
     return part.default
 

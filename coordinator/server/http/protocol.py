@@ -17,6 +17,7 @@ from coordinator.api.limits.untrusted import untrusted_account
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
+from coordinator.server.direct_response import in_one_write
 from coordinator.server.etcd_v2.responses import translated
 from coordinator.server.http.adapter import HttpAdapter
 from coordinator.server.http.cors import PREFLIGHT, cors_headers, is_preflight
@@ -124,7 +125,7 @@ class HttpProtocol(HttpAdapter):
         elif self._serving.etcd_v2 is not None and cycle.scope["path"].startswith("/v2/"):
             run_app(cycle, partial(self._serving.etcd_v2, cycle))
         elif shortcut is None or not shortcut.serve(cycle, run_app):
-            run_app(cycle, app)
+            run_app(cycle, partial(in_one_write, cycle, app))
 
     def handle_websocket_upgrade(self) -> None:
         """Hand the connection and its slot over to the WebSocket."""

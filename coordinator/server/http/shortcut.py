@@ -13,13 +13,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from fastapi import Response
-from uvicorn.protocols.http.httptools_impl import STATUS_LINE
 
 from coordinator.api.http.credentials import count_connection, credential_of, origin_of, tls_of
 from coordinator.api.http.errors import answer_error
 from coordinator.api.http.headers import age_header
 from coordinator.api.http.list_reads import ListRead, ListResponse
-from coordinator.server.direct_response import write_response
+from coordinator.server.direct_response import can_write, encode_response, write_response
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -40,7 +39,7 @@ class Shortcut:
 
     Args:
         serving: The state that all connections share.
-        cache: The member's cache.
+        cache: The member's parsed URLs.
     """
 
     def __init__(self, serving: Serving, cache: ListCache) -> None:
@@ -72,8 +71,7 @@ class Shortcut:
         except CoordinatorError as error:
             done(error)
         else:
-            dispatcher = self._serving.dispatcher
-            ListRead(dispatcher, self._cache, caller, request, scope["headers"], done).start()
+            ListRead(self._serving.dispatcher, caller, request, scope["headers"], done).start()
         return True
 
     def _identify(self, scope: Scope) -> Caller | None:
@@ -96,10 +94,8 @@ class Shortcut:
             refusal = answer_error(outcome)
             refusal.headers.update(age_header(self._node))
             run_app(cycle, refusal)
-        elif cycle.flow.write_paused or not cycle.keep_alive:
-            run_app(cycle, Response(*outcome))
+        elif can_write(cycle):
+            headers = [(name.encode(), value.encode()) for name, value in outcome.headers.items()]
+            write_response(cycle, encode_response(cycle, outcome.status, headers, outcome.body))
         else:
-            parts = [STATUS_LINE[outcome.status]]
-            parts += [b"%b: %b\r\n" % header for header in cycle.default_headers]
-            lines = "\r\n".join(map(": ".join, outcome.headers.items()))
-            write_response(cycle, b"".join((*parts, lines.encode(), b"\r\n\r\n", outcome.body)))
+            run_app(cycle, Response(*outcome))

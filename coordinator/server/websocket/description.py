@@ -15,9 +15,9 @@ from pydantic.json_schema import GenerateJsonSchema, models_json_schema
 from coordinator import __version__
 from coordinator.api.http.conversion import format_id
 from coordinator.api.http.errors import JSON_TYPE, ErrorFacts
+from coordinator.api.http.json_writer import SAFE_INTEGER_MAX
 from coordinator.api.http.models import answer_model, item_model
 from coordinator.api.http.params import stream_items
-from coordinator.server.websocket.named import SAFE_INTEGER_MAX
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED, WEBSOCKET_PATH, Header
 from coordinator_sdk.protocol.kv import Credit
 from coordinator_sdk.protocol.requests import answer_of

@@ -12,25 +12,22 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from msgspec import Raw, Struct
+from msgspec import Struct
 
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.conversion import list_to_json, to_json
 from coordinator.api.http.errors import error_facts
+from coordinator.api.http.json_writer import SAFE_INTEGER_MAX, SOCKET_JSON, quote_large_integers
 from coordinator.api.http.models import invalid_field
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, UnknownOperation
 from coordinator_sdk.protocol.codec import DECODE_ERRORS, DecodedFrame, Request
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED, Header
-from coordinator_sdk.protocol.requests import items_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from coordinator.api.http.params import ParamsReader
 
-SAFE_INTEGER_MAX: Final = (1 << 53) - 1
-"""The largest integer that JavaScript represents exactly; larger ones are sent as strings."""
 ENVELOPE: Final = ("id", "op", "params", "floor", "sent_ms")
 """The fields of a request."""
 HINTS_MAX: Final = 8
@@ -38,27 +35,15 @@ HINTS_MAX: Final = 8
 
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 _decode = msgspec.json.Decoder().decode
-_has_long_number = re.compile(rb"[:,\[]-?(?:9\d{15}|\d{17})").search
-"""Finds every number beyond `SAFE_INTEGER_MAX`, but not the 16 digits of an ordinary revision."""
 _has_surrogate = re.compile(r"[\ud800-\udfff]").search
 
 
-def _json(plain: Any) -> bytes:
-    """Encode plain values, without any number that JavaScript would round."""
-    encoded = _encode(plain)
-    return _encode(_exact(plain)) if _has_long_number(encoded) else encoded
-
-
-def _exact(plain: Any) -> Any:
-    if isinstance(plain, dict):
-        return {name: _exact(value) for name, value in plain.items()}
-    if isinstance(plain, list | tuple):
-        return [_exact(value) for value in plain]
-    return str(plain) if isinstance(plain, int) and abs(plain) > SAFE_INTEGER_MAX else plain
+def _facts(error: CoordinatorError) -> bytes:
+    return _encode(quote_large_integers(error_facts(error)))
 
 
 def _failure(id: int | None, error: CoordinatorError) -> bytes:
-    return b'"type":"error","id":%b,"error":%b' % (_encode(id), _json(error_facts(error)))
+    return b'"type":"error","id":%b,"error":%b' % (_encode(id), _facts(error))
 
 
 def _parse(text: str) -> tuple[Any, bool]:
@@ -134,6 +119,8 @@ class NamedCodec:
 
     name = SUBPROTOCOL_NAMED
     binary = False
+    encode_items = SOCKET_JSON.encode_items
+    join_items = SOCKET_JSON.join_items
 
     def __init__(self, params: ParamsReader, put: Callable[[bytes], None]) -> None:
         self._params = params
@@ -237,22 +224,12 @@ class NamedCodec:
         self._unanswered.discard(id)
         self._started.discard(id)
 
-    def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
+    def encode_result(self, id: int, revision: int, result: Struct | None) -> bytes:
         """Encode the answer to request ``id``."""
         self.has_result = True
         self._answered(id)
-        value = _json(to_json(result) if isinstance(result, Struct) else result)
+        value = b"null" if result is None else SOCKET_JSON.encode(result)
         return b'"type":"result","id":%d,"revision":%d,"result":%b' % (id, revision, value)
-
-    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
-        """Encode some items of the list ``field`` of a struct."""
-        return list(map(_json, list_to_json(value, field, items)))
-
-    def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        """Encode a struct whose ``field`` is a list of items already encoded by `encode_items`."""
-        is_item = any(type(value) in items_of(kind) for kind in self._params.kinds.values())
-        plain = to_json(msgspec.structs.replace(value, **{field: []}), named=is_item)
-        return Raw(_json(plain | {field: Raw(b"[%b]" % b",".join(items))}))
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         """Encode the failure of request ``id``, or the end of stream ``id``."""
@@ -261,7 +238,7 @@ class NamedCodec:
 
     def encode_value(self, value: Struct) -> bytes:
         """Encode a stream's value once, for the streams of all connections."""
-        return _json(to_json(value, named=True))
+        return SOCKET_JSON.encode(value, named=True)
 
     def encode_stream(self, ids: Sequence[int], value: bytes) -> bytes:
         """Encode an item of a single stream around an encoded value."""
@@ -270,12 +247,11 @@ class NamedCodec:
 
     def encode_closing(self, error: CoordinatorError, endpoints: Sequence[str] = ()) -> bytes:
         """Encode the notice that the connection is about to be closed."""
-        facts = _json(error_facts(error))
-        return b'"type":"closing","error":%b,"endpoints":%b' % (facts, _encode(endpoints))
+        return b'"type":"closing","error":%b,"endpoints":%b' % (_facts(error), _encode(endpoints))
 
     def messages(self, header: Header, items: Sequence[bytes]) -> list[bytes]:
         """Make one message of each item; without items, one that has only the header."""
-        status = _json(to_json(header))
+        status = SOCKET_JSON.encode(header)
         return [b'{%b,"header":%b}' % (item, status) for item in items or (b'"type":"header"',)]
 
     def join_frame(self, header: Header, items: Sequence[bytes]) -> bytes:

@@ -68,7 +68,17 @@ class _RawFrame(Struct, array_like=True, gc=False):
 DecodedFrame = tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]], int]
 
 
-class ServerCodec(Protocol):
+class ListEncoder(Protocol):
+    """Encodes the list of a struct separately; the struct can then hold it as `Raw`."""
+
+    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
+        """Encode some items of the list ``field`` of a struct, as parts for `join_items`."""
+
+    def join_items(self, parts: Sequence[bytes]) -> bytes:
+        """Make a list of the parts from `encode_items`."""
+
+
+class ServerCodec(ListEncoder, Protocol):
     """Encodes what a server sends; there is one for each subprotocol."""
 
     name: str
@@ -76,14 +86,8 @@ class ServerCodec(Protocol):
     binary: bool
     """Whether frames travel as binary messages; as text otherwise."""
 
-    def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
+    def encode_result(self, id: int, revision: int, result: Struct | None) -> bytes:
         """Encode the answer to request ``id`` as an item."""
-
-    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
-        """Encode some items of the list ``field`` of a struct."""
-
-    def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        """Encode a struct whose ``field`` is a list of items already encoded by `encode_items`."""
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         """Encode the failure of request ``id``, or the end of stream ``id``, as an item."""
@@ -134,15 +138,14 @@ class _Msgpack:
         self._frames = msgspec.msgpack.Decoder(tuple[Header, list[Item]])
         self._decoders: dict[Any, Any] = {}
 
-    def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
+    def encode_result(self, id: int, revision: int, result: Struct | None) -> bytes:
         return self._encode((0, id, revision, result))  # 0 to 3 are the tags of `frames.Item`.
 
     def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
         return list(map(self._encode, items))
 
-    def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        whole = Raw(b"".join((_array_header(len(items)), *items)))
-        return Raw(self._encode(msgspec.structs.replace(value, **{field: whole})))
+    def join_items(self, parts: Sequence[bytes]) -> bytes:
+        return b"".join((_array_header(len(parts)), *parts))
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         return self._encode_leniently((1, id, error.code, error.message, error.details))
@@ -192,27 +195,23 @@ class _Json:
         self._encode = msgspec.json.Encoder(enc_hook=str).encode
         self._frames = msgspec.json.Decoder(tuple[list[Any], list[_AnyItem]])
 
-    def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
-        if isinstance(result, Raw):
-            value = bytes(result)
-        else:
-            value = b"null" if result is None else self.encode_value(result)
+    def encode_result(self, id: int, revision: int, result: Struct | None) -> bytes:
+        value = b"null" if result is None else self.encode_value(result)
         return b"[0,%d,%d,%b]" % (id, revision, value)
 
     def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
         return list(map(self.encode_value, items))
 
-    def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        # No such struct has ids outside of its list.
-        whole = Raw(b"[%b]" % b",".join(items))
-        return Raw(self._encode(msgspec.structs.replace(value, **{field: whole})))
+    def join_items(self, parts: Sequence[bytes]) -> bytes:
+        return b"[%b]" % b",".join(parts)
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         return self._encode((1, id, error.code, error.message, error.details))
 
     def encode_value(self, value: Struct) -> bytes:
         shape = shape_of(type(value))
-        if not shape.has_ids:
+        # No struct with an encoded list has ids outside of it.
+        if not shape.has_ids or Raw in map(type, msgspec.structs.astuple(value)):
             return self._encode(value)
         return self._encode(shape.ids_to_json(msgspec.to_builtins(value)))
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from coordinator.api.answer_cache import SizedLru
-from coordinator.api.http.list_cache import ANSWER_BYTES, REQUEST_BYTES, JsonList, ListCache
+from coordinator.api.answer_cache import ANSWER_BYTES, AnswerCache, SizedLru
+from coordinator.api.http.list_cache import REQUEST_BYTES, ListCache
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.services import ServiceDiscover
 
@@ -22,12 +22,12 @@ def test_the_least_recently_used_values_make_room() -> None:
 
 def test_urls_answers_and_their_records_are_bounded() -> None:
     """However many different requests there are, what is kept stays within the bounds."""
-    cache, half = ListCache(), b"x" * (1 << 19)
+    urls, answers, half = ListCache(), AnswerCache(), b"x" * (1 << 19)
     scopes = [{"raw_path": b"/%d" % n, "query_string": b"x" * 10_000} for n in range(100)]
     for number, scope in enumerate(scopes):
         request = ServiceDiscover("default", str(number))
-        cache.keep_request(scope, request)
-        cache.keep_answer(request, JsonList(half, "", True), [KeyValue(b"key", value=half)])
-    assert 0 < len(cache.answers._entries) * 2 * len(half) <= ANSWER_BYTES
-    assert 0 < cache.requests.size <= REQUEST_BYTES
-    assert len(cache.requests._entries) < len(scopes)
+        urls.keep_request(scope, request)
+        answers.keep("form", request, half, len(half), [KeyValue(b"key", value=half)])
+    assert 0 < len(answers._entries) * 2 * len(half) <= ANSWER_BYTES
+    assert 0 < urls.size <= REQUEST_BYTES
+    assert len(urls._entries) < len(scopes)

@@ -17,7 +17,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from coordinator.api.http import list_reads
-from coordinator.api.http.conversion import to_json
+from coordinator.api.http.json_writer import HTTP_JSON
 from coordinator.api.limits.connection_slots import ConnectionSlot
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import ITEMS_PER_TURN
@@ -25,9 +25,15 @@ from coordinator.domains.services.api import API
 from coordinator.domains.services.model import instance_key
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.errors import Exhausted
-from coordinator_sdk.protocol.services import ServiceDiscover, ServiceList, ServiceRegister
+from coordinator_sdk.protocol.services import (
+    ServiceDiscover,
+    ServiceDiscoverResult,
+    ServiceList,
+    ServiceRegister,
+)
 from tests.support.cluster import together
 from tests.support.member import Running, running
+from tests.support.named import to_json
 from tests.support.raw_clients import Answer
 from tests.support.users import Guarded, guarded
 from tests.support.waiting import until
@@ -183,13 +189,14 @@ async def test_an_answer_is_encoded_once_for_each_state_of_the_service(
     open_member: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Every change of the service shows at once, and other changes only advance the revision."""
-    encoded = list[Any]()
+    encoded, encode = list[Any](), HTTP_JSON.encode
 
-    def noting(result: Any) -> dict[str, Any]:
-        encoded.append(result)
-        return to_json(result)
+    def noting(result: Any, *, named: bool = False) -> bytes:
+        if isinstance(result, ServiceDiscoverResult):
+            encoded.append(result)
+        return encode(result, named=named)
 
-    monkeypatch.setattr(list_reads, "to_json", noting)
+    monkeypatch.setattr(HTTP_JSON, "encode", noting)
     target = "/v1/services/moving/instances"
     instance = PERMANENT | {"instance": "a", "address": "10.0.0.5", "port": 1}
     changes: list[tuple[str, str, Any, list[int]]] = [
@@ -234,7 +241,7 @@ async def test_a_list_of_many_instances(tmp_path: Path) -> None:
         ]
         await asyncio.gather(*(call(change, Caller()) for change in changes))
         assert len((await compared(member, ORDERS)).json["instances"]) == count + 1
-        assert member.app.state.list_cache.answers.size
+        assert member.serving.dispatcher.answers.size
         await member.request("DELETE", f"{ORDERS}/first")
         first = await member.request("GET", ORDERS)
         assert len(first.json["instances"]) == count

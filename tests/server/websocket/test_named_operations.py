@@ -13,8 +13,9 @@ import pytest
 import pytest_asyncio
 from msgspec import Struct, inspect
 
-from coordinator.api.http.conversion import is_id, is_part, to_json
+from coordinator.api.http.conversion import is_id, is_part
 from coordinator.api.http.params import MEMBER_FIELDS, stream_items
+from coordinator.api.long_answers import with_encoded_list
 from coordinator.domains import apis
 from coordinator.server.websocket.named import NamedCodec
 from coordinator_sdk.errors import Conflict
@@ -23,6 +24,7 @@ from coordinator_sdk.protocol.frames import Header
 from coordinator_sdk.protocol.kv import CompactResult, Credit
 from coordinator_sdk.protocol.requests import answer_of
 from tests.support.member import Running, running
+from tests.support.named import to_json
 from tests.support.steps import steps_of
 from tools import typescript_types
 from tools.manual.websocket_page import write_websocket
@@ -140,15 +142,14 @@ async def test_every_answer_is_written_as_described(codec: NamedCodec, document:
             if isinstance(items, list) and isinstance(items[0], Struct)
         }
         parts = {name: codec.encode_items(value, name, items) for name, items in lists.items()}
-        return [value, *(codec.encode_list(value, name, each) for name, each in parts.items())]
+        return [value, *(with_encoded_list(codec, value, *each) for each in parts.items())]
 
     for kind in set(REQUESTS) - {Credit}:
         name, answer = kind.__struct_config__.tag, answer_of(kind)
         for value in forms(sample(answer)) if answer else [None]:
             check(codec.encode_result(1, 2, value), f"{name}.result")
         for item in stream_items(kind):
-            whole, *in_parts = forms(sample(item))
-            for encoded in (codec.encode_value(whole), *map(bytes, in_parts)):
+            for encoded in map(codec.encode_value, forms(sample(item))):
                 check(codec.encode_stream([1], encoded), f"{name}.item")
     check(codec.encode_failure(1, Conflict("no")), "error")
     check(codec.encode_closing(Conflict("no"), ["url"]), "closing")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.http.conversion import to_json_in_turns
+from coordinator.api.http.json_writer import HTTP_JSON
 from coordinator.api.http.routes import answer_json, call
 from coordinator.api.http.waiting import Wait, waiting
 from coordinator.api.route import WaitingRoute
@@ -41,10 +41,10 @@ async def _serve(request: Request, take: MessageTake, timeout_ms: int | None) ->
                 deadline = 0.0  # Take once more: the notice may have gone to another consumer.
             wait.check()
             revision, taken = await call(request, take)
-        plain = await to_json_in_turns(wait.node, taken)
+        encoded = await HTTP_JSON.encode_in_turns(wait.node, taken)
         if wait.has_hung_up and taken.deliveries:
             await _return_unused(wait, take, taken)
-    return answer_json(request, plain, revision)
+    return answer_json(request, encoded, revision)
 
 
 async def _return_unused(wait: Wait, take: MessageTake, taken: MessagesTaken) -> None:
