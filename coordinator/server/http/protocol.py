@@ -17,6 +17,7 @@ from coordinator.api.http.errors import raw_error_response
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
+from coordinator.server.direct_response import in_one_write
 from coordinator.server.http.adapter import HttpAdapter
 from coordinator.server.http.cors import PREFLIGHT, cors_headers, is_preflight
 from coordinator.wire.etcd_texts import TOO_LARGE
@@ -123,7 +124,7 @@ class HttpProtocol(HttpAdapter):
         elif self._serving.etcd_v2 is not None and cycle.scope["path"].startswith("/v2/"):
             run_app(cycle, partial(self._serving.etcd_v2, cycle))
         elif shortcut is None or not shortcut.serve(cycle, run_app):
-            run_app(cycle, app)
+            run_app(cycle, partial(in_one_write, cycle, app))
 
     def handle_websocket_upgrade(self) -> None:
         """Hand the connection and its slot over to the WebSocket."""
