@@ -213,6 +213,8 @@ def explain_useless(permission: auth.DomainPermission) -> str:
     actions = {permission.action}
     if rest == "*":
         actions = {action for action in auth.ACTIONS if action.startswith(f"{kind}:")}
+    if "cluster:read" in actions:
+        return ""  # With a namespace or a name, it allows reading the history of those objects.
     for field, text, lacking in (
         ("namespace", permission.namespace, auth.WITHOUT_NAMESPACE),
         ("name", permission.name, auth.WITHOUT_NAME),
