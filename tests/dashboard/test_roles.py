@@ -71,6 +71,15 @@ def test_every_page_opens(browser: Browser, member: CoordinatorProcess, user: st
             tab.shows("nightly")
 
 
+def test_subscriptions_name_the_permission_that_a_role_lacks(
+    browser: Browser, member: CoordinatorProcess
+) -> None:
+    with tab_of(browser, member.url) as tab:
+        enter(tab, "app", "topics")
+        tab.shows("orders.created", "require the topic:operate permission")
+        expect(tab.content.get_by_role("alert")).to_have_count(0)
+
+
 @pytest.mark.parametrize(
     ("user", "ranges", "tree"),
     [

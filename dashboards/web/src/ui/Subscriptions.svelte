@@ -3,8 +3,9 @@
   import type { SubscriptionInfo } from "coordinator-sdk/protocol";
 
   import { count } from "../lib/format";
-  import { href } from "../state/place.svelte";
+  import { href, place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
+  import { session } from "../state/session.svelte";
   import List from "./List.svelte";
   import OnlyThisMember from "./OnlyThisMember.svelte";
   import { lagColumn, type Column } from "./table";
@@ -12,7 +13,8 @@
   let { topic = "" }: { topic?: string } = $props();
 
   const POSITIONS = 4;
-  const answer = read("topics.subscribers", () => ({ topic }), { everyMs: 2_000 });
+  const mayRead = $derived(session.may("topic:operate", topic || "*", place.namespace));
+  const answer = read("topics.subscribers", () => ({ topic }), { everyMs: 2_000, isWanted: () => mayRead });
 
   const COLUMNS: Column<SubscriptionInfo>[] = [
     {
@@ -41,12 +43,16 @@
   </span>
 {/snippet}
 
-<OnlyThisMember />
-<List
-  of={answer}
-  items={answer.value?.subscriptions.toSorted((a, b) => b.lag - a.lag) ?? []}
-  columns={COLUMNS}
-  label="Subscriptions"
-  noun="subscription"
-  none="No subscribers are connected to this member."
-/>
+{#if mayRead}
+  <OnlyThisMember />
+  <List
+    of={answer}
+    items={answer.value?.subscriptions.toSorted((a, b) => b.lag - a.lag) ?? []}
+    columns={COLUMNS}
+    label="Subscriptions"
+    noun="subscription"
+    none="No subscribers are connected to this member."
+  />
+{:else}
+  <p class="dim">Subscriptions require the <code>topic:operate</code> permission on {topic ? "this topic" : "all topics"}.</p>
+{/if}
