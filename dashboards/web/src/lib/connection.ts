@@ -1,6 +1,6 @@
 /** The client's connection, set up for a page that stays open through outages. */
 
-import { type CallOptions, Connection, type Credentials, hasCode } from "coordinator-sdk/connection";
+import { type CallOptions, Connection, CoordinatorError, type Credentials, hasCode } from "coordinator-sdk/connection";
 import type { Header, Operation, Params, ParamsSource, Result } from "coordinator-sdk/connection";
 import { CHANGES, OPERATIONS_WITH } from "coordinator-sdk/protocol";
 
@@ -8,6 +8,13 @@ import { currentToken, loginHeader, PATIENCE_MS, refusalOf, shareLogin, storedLo
 
 /** How long a call that needs a leader waits for one, before the page says that there is none. */
 const LEADERLESS_TIMEOUT_MS = 3_000;
+const OLDER_MEMBER = "This member runs an older release than the dashboard. Finish the upgrade, or use coordctl.";
+
+/** Whether a member does not know an operation or a field. A load balancer or a failover can lead to such a member. */
+function isFromOlderMember(error: unknown): boolean {
+  const isUnknownField = hasCode(error, "invalid_request") && error.message.endsWith("Extra inputs are not permitted");
+  return isUnknownField || hasCode(error, "unknown_operation");
+}
 
 /** Whether an operation has one of the common parameters. */
 export function hasParam(operation: Operation, name: keyof typeof OPERATIONS_WITH): boolean {
@@ -74,7 +81,7 @@ export class PageConnection extends Connection {
     if (!canReadLocally && this.header?.leaderless_ms) timeoutMs = LEADERLESS_TIMEOUT_MS;
     return super.call(op, current, { timeoutMs, ...options }).catch((error: unknown) => {
       this.checkLogin(error);
-      throw error;
+      throw isFromOlderMember(error) ? new CoordinatorError("upgrade_needed", OLDER_MEMBER) : error;
     });
   }
 
