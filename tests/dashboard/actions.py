@@ -292,6 +292,10 @@ def _dead(scene: Scene) -> int:
     return scene.client.consumers.get(scene.name).dead
 
 
+def _arrive(scene: Scene) -> None:
+    scene.client.groups.latch(scene.name, ["near", "far"]).arrive("near")
+
+
 OTHERS = {
     "release permits": Action(
         source="ui/Revoke",
@@ -403,10 +407,10 @@ OTHERS = {
         button="Reset…",
         verb="Reset latch",
         fields=NAME,
-        prepare=lambda s: s.client.groups.latch(s.name, ["near", "far"]).arrive("near"),
+        prepare=_arrive,
         state=lambda s: s.client.latches.get(s.name).arrived,
         after=0,
-        meanwhile=lambda s: s.client.latches.reset(s.name),
+        meanwhile=lambda s: (s.client.latches.reset(s.name), _arrive(s)),
         crowd=crowds.LATCHES,
     ),
     "run a schedule": _schedule("Run now…", "Run now", "run", lambda it: len(it.runs), 1),

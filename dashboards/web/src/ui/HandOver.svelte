@@ -3,6 +3,7 @@
   import type { Confirmed } from "../lib/destructive";
   import type { Holder, Waiter } from "../lib/grants";
   import { fullName } from "../lib/holders";
+  import { requireEffect } from "../state/change.svelte";
   import { place } from "../state/place.svelte";
   import Confirm from "./Confirm.svelte";
   import Field from "./Field.svelte";
@@ -22,8 +23,13 @@
   let reason = $state("");
 
   async function act(client: Confirmed): Promise<string> {
-    const request = { namespace: place.namespace, name, token: holder.token, within_ms: WITHIN_MS, reason: reason.trim() };
-    await client.call(`${domain}.hand_over`, request);
+    const target = { namespace: place.namespace, name };
+    const grant = await client.call(`${domain}.get`, target);
+    const now = "leader" in grant ? grant.leader : grant.holder;
+    // The cluster accepts a second request, which replaces the reason and postpones the deadline.
+    const isAskedMeanwhile = now?.token === holder.token && now.asked_to_leave !== holder.asked_to_leave;
+    requireEffect(!isAskedMeanwhile, `${fullName(holder)} has meanwhile been asked to hand over`);
+    await client.call(`${domain}.hand_over`, { ...target, token: holder.token, within_ms: WITHIN_MS, reason: reason.trim() });
     return `${fullName(holder)} was asked to hand over ${name}.`;
   }
 </script>

@@ -35,7 +35,7 @@
     { title: "Since arrival", kind: "age", width: 115, value: ({ since_ms }) => since_ms },
   ];
 
-  function reset({ namespace, name, arrived, opened }: LatchInfo): void {
+  function reset({ namespace, name, arrivals, opened }: LatchInfo): void {
     ask({
       title: `Reset ${name}?`,
       verb: "Reset latch",
@@ -43,7 +43,10 @@
       text: "This clears all arrivals. Clients that are waiting for the latch will block until every party has arrived again.",
       act: async (client) => {
         const now = await client.call("latches.get", { namespace, name });
-        requireEffect(now.arrived >= arrived && (!opened || now.opened === opened), `${name} has already been reset`);
+        // After another reset, the same parties may have arrived again, but not at the same time.
+        const times = new Map(now.arrivals.map(({ party, since_ms }) => [party, since_ms]));
+        requireEffect(arrivals.every(({ party, since_ms }) => times.get(party) === since_ms), `${name} has already been reset`);
+        requireEffect(now.opened === opened, `${name} has meanwhile opened`);
         const { changed } = await client.call("latches.reset", { namespace, name });
         requireEffect(changed, `${name} has no arrivals`);
         return `The latch ${name} was reset.`;
@@ -58,8 +61,9 @@
     {count(latch.arrived)} of {count(latch.count)} arrived.
   {/snippet}
   {#snippet actions()}
-    {#if session.mayChange("lock:force-release", name)}
-      <button type="button" class="danger" onclick={() => reset(latch)}>Reset…</button>
+    {@const shown = answer.value}
+    {#if shown && session.mayChange("lock:force-release", name)}
+      <button type="button" class="danger" onclick={() => reset(shown)}>Reset…</button>
     {/if}
   {/snippet}
   <Card title="Arrivals">
