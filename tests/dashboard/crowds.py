@@ -55,6 +55,8 @@ def _each(request: Callable[[str, str, int], Any]) -> Crowd:
 
 
 INSTANCES = _each(lambda of, it, session: ServiceRegister(NS, of, session, it, "10.0.0.2", 80))
+SERVICES = _each(lambda _, it, session: ServiceRegister(NS, it, session, "one", "10.0.0.2", 80))
+SESSIONS = _each(lambda _, it, __: SessionOpen(DAY_MS, application=it))
 LOCKS = _each(lambda _, it, session: locks.LockAcquire(NS, it, session, it))
 ELECTIONS = _each(lambda _, it, session: elections.ElectionCampaign(NS, it, session, it))
 SEMAPHORES = _each(lambda _, it, session: semaphores.SemaphoreAcquire(NS, it, session, it, 2))

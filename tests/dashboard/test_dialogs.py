@@ -14,7 +14,6 @@ from coordinator_sdk import NewMessage
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, running_cluster
 from tests.dashboard.browser import Tab, tab_of
-from tests.dashboard.steps import record_frames
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 nightly = pytest.mark.nightly
@@ -217,16 +216,3 @@ def test_a_selected_key_comes_into_view(tab: Tab, client: Client, width: int) ->
         tab.content.get_by_role("link", name=name).click()
         expect(tab.content.get_by_role("heading", name=name)).to_be_in_viewport()
         expect(tab.fact("value")).to_be_in_viewport()
-
-
-def test_a_long_list_loads_one_page_until_it_is_filtered(tab: Tab, member: ClusterProcess) -> None:
-    with Client(*member.urls, namespace="long") as client:
-        for start in range(0, 1100, 100):
-            client.topics.publish_many([NewMessage(f"t{start + at:04}", b"") for at in range(100)])
-    frames: list[str] = []
-    record_frames(tab, frames)
-    tab.open("topics", query="?namespace=long")
-    expect(tab.fact("first-page")).to_be_visible()
-    assert '"page"' not in "".join(frames)
-    tab.content.get_by_label("Filter topics").fill("t1099")
-    tab.shows("1,100 topics", "t1099")

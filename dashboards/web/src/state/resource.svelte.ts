@@ -23,7 +23,7 @@ const DEBOUNCE_MS = 120;
 /** Slow loads are repeated less often: the cooldown is this multiple of their duration. */
 const COOLDOWN_FACTOR = 4;
 /** Page size for long lists. */
-const PAGE_ITEMS = 1_000;
+export const PAGE_ITEMS = 1_000;
 /** The factor for lists longer than a page, so that an open tab costs a member next to nothing. */
 const LONG_LIST_COOLDOWN_FACTOR = 100;
 /** Cooldown per item of a list: reloading a thousand items every second would take 2 % of a core. */
@@ -81,6 +81,11 @@ export class Resource<T> {
 type Request<K extends Harmless> = Omit<Params<K>, "namespace" | "revision"> &
   Partial<Params<K>>;
 
+export type ReadOptions<K extends Harmless> = Omit<Partial<Options<Result<K>>>, "ask"> & {
+  /** Replaces the loading of all pages. */
+  load?: (request: Params<K>) => Promise<Result<K>>;
+};
+
 /**
  * Load the result of an operation for the selected namespace and revision.
  *
@@ -90,7 +95,7 @@ type Request<K extends Harmless> = Omit<Params<K>, "namespace" | "revision"> &
 export function read<K extends Harmless>(
   operation: K,
   request: () => Request<K> = () => ({}) as Request<K>,
-  options: Omit<Partial<Options<Result<K>>>, "ask"> = {},
+  { load = (params) => callAllPages(operation, params), ...options }: ReadOptions<K> = {},
 ): Resource<Result<K>> {
   const hasPast = hasParam(operation, "revision");
   const domain = hasParam(operation, "namespace") ? operation.split(".")[0]! : "";
@@ -99,36 +104,17 @@ export function read<K extends Harmless>(
     isLiveOnly: !hasPast,
     ask: (revision) => {
       const common = { ...(domain && { namespace: place.namespace }), ...(hasPast && { revision }) };
-      return callAllPages(operation, { ...common, ...request() } as Params<K>);
+      return load({ ...common, ...request() } as Params<K>);
     },
     scopes: () => (hasPast && domain ? [records(place.namespace, domain)] : []),
     ...options,
   });
 }
 
-/**
- * Like `read`, for the list of a `Listing`. Only its first page is loaded, until the URL has a filter or an order,
- * asks for all rows, or names an item.
- */
-export function readListing<K extends Harmless>(
-  operation: K,
-  options: Omit<Partial<Options<Result<K>>>, "ask"> = {},
-): Resource<Result<K>> {
-  const needsAll = $derived(
-    place.isPast || Boolean(place.name) || [...place.filters.keys()].some((name) => !name.startsWith("more-")),
-  );
-  return read(operation, () => (needsAll ? {} : { limit: PAGE_ITEMS }) as Request<K>, options);
-}
-
-/** The name up to which a list has been loaded; empty if it is complete. */
-export function loadedUpTo(list: Resource<unknown>): string {
-  return (list.value as Page | undefined)?.next ?? "";
-}
-
-type Page = Record<string, unknown> & { next: string };
+export type Page = Record<string, unknown> & { next: string };
 
 /** Call an operation and join all its pages. Past revisions are not paged. */
-async function callAllPages<K extends Harmless>(operation: K, request: Params<K>): Promise<Result<K>> {
+export async function callAllPages<K extends Harmless>(operation: K, request: Params<K>): Promise<Result<K>> {
   const { client } = cluster;
   const isPast = "revision" in request && Boolean(request.revision);
   const hasLimit = "limit" in request && Boolean(request.limit);
@@ -279,7 +265,8 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     // A failed or slow load may only have waited for a leader, which costs the member nothing:
     // only two slow loads in a row count as expensive.
     const items = result.error ? 0 : itemsOf(result.value);
-    const factor = options.isScan || items > PAGE_ITEMS ? LONG_LIST_COOLDOWN_FACTOR : COOLDOWN_FACTOR;
+    const isWholeLongList = items > PAGE_ITEMS && !(result.value as Page).next;
+    const factor = options.isScan || isWholeLongList ? LONG_LIST_COOLDOWN_FACTOR : COOLDOWN_FACTOR;
     const cooldownMs = Math.max(factor * Math.min(previousMs, tookMs), COOLDOWN_PER_ITEM_MS * items);
     cooldownUntil = performance.now() + cooldownMs;
     previousMs = tookMs;

@@ -4,9 +4,10 @@ import type { Result } from "coordinator-sdk/connection";
 
 import { records, unpack } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
+import { readListing } from "./listing.svelte";
 import { place } from "./place.svelte";
 import { hideResolvedOutages } from "./resolved";
-import { read, type Resource } from "./resource.svelte";
+import type { Resource } from "./resource.svelte";
 import { followVanished } from "./vanished.svelte";
 
 type Summaries = Result<"services.list">;
@@ -16,12 +17,12 @@ const PATCHED_MAX = 100;
 
 /** To be called while a component is set up. */
 export function serviceSummaries(): Resource<Summaries> {
-  const summaries = read("services.list", undefined, {
+  const summaries = readListing("services.list", {
     scopes: () => [records(place.namespace, "services", "instance")],
     patch: (known, keys) => {
       // The key of an instance is: namespace, "services", "instance", service, ID.
       const names = new Set(keys.map((key) => String(unpack(key)[3])));
-      return names.size > PATCHED_MAX ? undefined : patched(known, names);
+      return known.next || names.size > PATCHED_MAX ? undefined : patched(known, names);
     },
   });
   hideResolvedOutages((name) => summaries.value?.services.find(({ service }) => service === name)?.statuses);

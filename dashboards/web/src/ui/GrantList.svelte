@@ -2,12 +2,11 @@
 <script lang="ts" generics="Info extends { name: string }, H extends Holder">
   import { untrack } from "svelte";
 
-  import { compareBytes, utf8 } from "../lib/bytes";
   import { count } from "../lib/format";
   import { holdersOf, withRecent, type Holder, type Kind } from "../lib/grants";
   import { holderName } from "../lib/holders";
+  import { covers, readListing } from "../state/listing.svelte";
   import { hideReleasedLocks, hideResolvedElections } from "../state/resolved";
-  import { loadedUpTo, read, readListing } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
   import { followVanished } from "../state/vanished.svelte";
   import Listing from "./Listing.svelte";
@@ -17,10 +16,8 @@
 
   const LONG_HELD_MS = 60_000;
 
-  // Only a complete list shows which objects have vanished.
   // svelte-ignore state_referenced_locally -- another kind is another page
-  const answer = (kind.withVanished ? read : readListing)(`${kind.domain}.list`);
-  const lastLoaded = $derived(loadedUpTo(answer));
+  const answer = readListing(`${kind.domain}.list`);
   const held = $derived(
     ((answer.value as Record<string, Info[]> | undefined)?.[kind.domain] ?? [])
       .map((info) => ({ info, ...kind.grantOf(info) }))
@@ -38,21 +35,16 @@
     const longHeld = held.filter((grant) => holdersOf(grant).some(({ since_ms }) => since_ms < before));
     const longHeldNames = new Set(longHeld.map(({ name }) => name));
     const rank = ({ name }: Info) => (contended.has(name) ? 0 : longHeldNames.has(name) ? 1 : 2);
-    const all = withRecent(held.map(({ info }) => info), recent.filter(({ name }) => isLoaded(name)));
+    const all = withRecent(held.map(({ info }) => info), recent.filter(({ name }) => covers(answer, name)));
     return all.sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
   });
   const free = $derived(items.length - held.length);
   const waiting = $derived(held.reduce((sum, grant) => sum + grant.waiting, 0));
   hideReleasedLocks((name) =>
-    kind.domain === "locks" && answer.value && isLoaded(name) ? holdersOf(held.find((grant) => grant.name === name)) : undefined,
+    kind.domain === "locks" && answer.value && covers(answer, name) ? holdersOf(held.find((grant) => grant.name === name)) : undefined,
   );
   hideResolvedElections((name) => kind.domain === "elections" && held.some((grant) => grant.name === name));
   followVanished(() => kind.withVanished && answer.value && held.length);
-
-  /** Whether the list would have an object of this name if it were held. */
-  function isLoaded(name: string): boolean {
-    return !lastLoaded || compareBytes(utf8(name), utf8(lastLoaded)) <= 0;
-  }
 
   function raiseContended(): void {
     contended = new Set(held.filter((grant) => grant.waiting).map(({ name }) => name));

@@ -2,15 +2,16 @@
 <script lang="ts" generics="A, T extends { name: string }">
   import type { Snippet } from "svelte";
 
-  import { count } from "../lib/format";
+  import { loadedUpTo } from "../state/listing.svelte";
   import { panelOf } from "../state/panels";
   import { href, place } from "../state/place.svelte";
-  import { loadedUpTo, type Resource } from "../state/resource.svelte";
+  import type { Resource } from "../state/resource.svelte";
   import { markUsedWhen } from "../state/usage.svelte";
   import Card from "./Card.svelte";
   import Detail from "./Detail.svelte";
   import Empty from "./Empty.svelte";
   import Filter from "./Filter.svelte";
+  import FirstPage from "./FirstPage.svelte";
   import Head from "./Head.svelte";
   import List from "./List.svelte";
   import Loaded from "./Loaded.svelte";
@@ -77,10 +78,7 @@
 {:else}
   <Head {title}>
     {#snippet summary()}
-      {#if loadedUpTo(of)}
-        <span data-fact="first-page">Only the first {count(items.length)} by name are loaded. Filtering and sorting cover all.</span>
-        <button type="button" class="small" onclick={() => place.filter("rows", "all")}>Load all</button>
-      {:else if of.value}{about}{/if}
+      {#if loadedUpTo(of)}<FirstPage />{:else if of.value}{about}{/if}
     {/snippet}
     {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{@render buttons?.()}{/snippet}
   </Head>

@@ -7,7 +7,8 @@
   import { cluster } from "../../state/cluster.svelte";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
-  import { read, readListing, resource } from "../../state/resource.svelte";
+  import { readListing } from "../../state/listing.svelte";
+  import { read, resource } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
   import { matching } from "../../ui/matching";
   import { badgesOf } from "../../ui/problems";

@@ -3,7 +3,7 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural } from "../../lib/format";
-  import { readListing } from "../../state/resource.svelte";
+  import { readListing } from "../../state/listing.svelte";
   import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";
   import Latch from "./Latch.svelte";

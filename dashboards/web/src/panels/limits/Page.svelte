@@ -3,7 +3,7 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural, span } from "../../lib/format";
-  import { readListing } from "../../state/resource.svelte";
+  import { readListing } from "../../state/listing.svelte";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Detail from "../../ui/Detail.svelte";

@@ -8,8 +8,8 @@
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
 
-  /** `services` is undefined while their health is unknown. */
-  let { services }: { services: ServiceSummary[] | undefined } = $props();
+  /** `services` is undefined while their health is unknown; `hasMore` says that they are only the first ones. */
+  let { services, hasMore }: { services: ServiceSummary[] | undefined; hasMore: boolean } = $props();
 
   const REASON_MAX = 120;
 
@@ -51,8 +51,8 @@
     {@render lost("services", lostServices, "service has", "services have", "instances")}
     {@render lost("elections", lostElections, "election has", "elections have", "leader")}
     {#if instances}
-      <a class={status} href={addressOf("services", unhealthy.map(({ service }) => service), new URLSearchParams({ status }))}>
-        {status === "critical"
+      <a class={status} href={addressOf("services", hasMore ? [] : unhealthy.map(({ service }) => service), new URLSearchParams({ status }))}>
+        {hasMore ? "At least " : ""}{status === "critical"
           ? `${plural(instances, "instance is", "instances are")} critical.`
           : `${plural(instances, "instance has", "instances have")} a warning.`}</a
       >
@@ -65,5 +65,11 @@
     </span>
   {/if}
 {:else if services && health.sinceMs && cluster.acceptsWrites && !cluster.unreachable.length}
-  <strong class="ok" data-fact="issues">No issues.</strong>
+  {#if hasMore}
+    <strong data-fact="issues">No issues are reported.</strong>
+    There are too many services to check each instance here.
+    <a href={href("services", [], new URLSearchParams({ rows: "all" }))}>Check all services</a>.
+  {:else}
+    <strong class="ok" data-fact="issues">No issues.</strong>
+  {/if}
 {/if}

@@ -3,6 +3,7 @@
   import { count } from "../../lib/format";
   import { withRecent } from "../../lib/grants";
   import { fullName } from "../../lib/holders";
+  import { covers } from "../../state/listing.svelte";
   import { recentLocks, type ListedLock } from "../../state/recent-locks.svelte";
   import { hideReleasedLocks } from "../../state/resolved";
   import LockState from "../../ui/LockState.svelte";
@@ -15,9 +16,9 @@
     (answer.value?.locks ?? []).filter(({ holder, shared }) => holder || shared).sort((a, b) => b.waiting - a.waiting),
   );
   const recent = recentLocks();
-  const items = $derived(withRecent<ListedLock>(locks, recent() ?? []));
+  const items = $derived(withRecent<ListedLock>(locks, recent()?.filter(({ name }) => covers(answer, name)) ?? []));
   hideReleasedLocks((name) => {
-    if (!answer.value) return undefined;
+    if (!answer.value || !covers(answer, name)) return undefined;
     const lock = locks.find((each) => each.name === name);
     return lock?.shared ? lock.holders : lock?.holder ? [lock.holder] : [];
   });

@@ -34,7 +34,7 @@
     {#if !cluster.isLive}
       This page shows the state as of {clock(cluster.heardAt)}.
     {:else}
-      <Contained><Headline services={services ? services.loaded() : []} /></Contained>
+      <Contained><Headline services={services ? services.loaded() : []} hasMore={services?.hasMore() ?? false} /></Contained>
       {#if sample && !isSampleBehind}
         <span data-fact="verdict">{verdict(sample, health.notServing)}</span>
       {:else if !seesCluster}

@@ -3,6 +3,7 @@
   import type { ServiceSummary } from "coordinator-sdk/protocol";
 
   import { health } from "../../state/health.svelte";
+  import { loadedUpTo } from "../../state/listing.svelte";
   import { place } from "../../state/place.svelte";
   import { serviceSummaries } from "../../state/services.svelte";
   import { session } from "../../state/session.svelte";
@@ -26,6 +27,11 @@
   /** The services, the least healthy first; undefined unless they have been loaded. */
   export function loaded(): ServiceSummary[] | undefined {
     return answer.value && !answer.error ? services : undefined;
+  }
+
+  /** Whether there are further services, which have not been loaded. */
+  export function hasMore(): boolean {
+    return Boolean(loadedUpTo(answer));
   }
 </script>
 

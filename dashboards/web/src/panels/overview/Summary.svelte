@@ -4,6 +4,7 @@
 
   import { count } from "../../lib/format";
   import { health, toneOf } from "../../state/health.svelte";
+  import { loadedUpTo } from "../../state/listing.svelte";
   import { href, place } from "../../state/place.svelte";
   import type { Resource } from "../../state/resource.svelte";
   import { mayBeIncomplete } from "../../state/vanished.svelte";
@@ -14,7 +15,7 @@
     title: string;
     panel: string;
     of: Resource<unknown>;
-    /** All items, the most relevant first. Vanished items and those with a finding are moved to the front. */
+    /** The loaded items, the most relevant first. Vanished items and those with a finding are moved to the front. */
     items: T[];
     nameOf: (item: T) => string;
     /** The words after the number of items. */
@@ -32,6 +33,7 @@
   let { title, panel, of, items, nameOf, total, counted, isByName = false, empty, badge, detail }: Props = $props();
 
   const SHOWN = 6;
+  const isPartial = $derived(Boolean(loadedUpTo(of)));
   const troubled = $derived(new Set(health.on(panel).map(({ name }) => name)));
   const vanished = $derived(new Set(place.isPast ? [] : health.vanished(panel).map(({ name }) => name)));
   const shown = $derived.by(() => {
@@ -49,7 +51,7 @@
   {#snippet aside()}
     {#if of.value}
       <a href={href(panel)}>
-        {mayBeIncomplete(panel) ? "At least " : ""}<span data-fact={panel}>{count(counted ?? items.length)}</span> {total}
+        {isPartial || mayBeIncomplete(panel) ? "At least " : ""}<span data-fact={panel}>{count(counted ?? items.length)}</span> {total}
       </a>
     {/if}
   {/snippet}
@@ -74,7 +76,9 @@
           </li>
         {/each}
       </ul>
-      {#if items.length > SHOWN}<a class="small" href={href(panel)}>{count(items.length - SHOWN)} more</a>{/if}
+      {#if items.length > SHOWN}
+        <a class="small" href={href(panel)}>{isPartial ? "At least " : ""}{count(items.length - SHOWN)} more</a>
+      {/if}
     {:else}
       <p class="dim">{empty}.</p>
     {/if}

@@ -4,7 +4,7 @@
 
   import { EXAMPLE } from "../../lib/example";
   import { count, plural } from "../../lib/format";
-  import { readListing } from "../../state/resource.svelte";
+  import { readListing } from "../../state/listing.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";

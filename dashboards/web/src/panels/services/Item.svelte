@@ -14,6 +14,7 @@
   import Detail from "../../ui/Detail.svelte";
   import Fields from "../../ui/Fields.svelte";
   import Filter from "../../ui/Filter.svelte";
+  import FirstPage from "../../ui/FirstPage.svelte";
   import ServiceHealth from "../../ui/ServiceHealth.svelte";
   import SessionLink from "../../ui/SessionLink.svelte";
   import { SIGNS } from "../../ui/statuses";
@@ -29,10 +30,15 @@
   const REASONS_SHOWN = 5;
 
   // svelte-ignore state_referenced_locally -- another service is another component
-  const instances = instancesOf(name);
+  const { instances, total } = instancesOf(name);
 
   const all = $derived(instances.value?.ordered ?? []);
-  const statuses = $derived(instances.value?.statuses ?? {});
+  /** The instances that are not loaded, all of which are passing. */
+  const unloaded = $derived(instances.value ? Math.max(0, (total() ?? 0) - all.length) : 0);
+  const statuses = $derived.by(() => {
+    const loaded = instances.value?.statuses ?? {};
+    return { ...loaded, passing: (loaded["passing"] ?? 0) + unloaded };
+  });
   const reasons = $derived(instances.value?.reasons ?? []);
   const chosenId = $derived(place.filters.get("instance") ?? "");
   const chosen = $derived(chosenId ? all.find(({ instance }) => instance === chosenId) : undefined);
@@ -62,7 +68,8 @@
 <Detail domain="services" {name}>
   {#snippet summary()}
     {#if instances.value}
-      <ServiceHealth service={{ service: name, statuses, instances: all.length, loss: lossOf("services", name) }} />
+      <ServiceHealth service={{ service: name, statuses, instances: all.length + unloaded, loss: lossOf("services", name) }} />
+      {#if unloaded}<FirstPage />{/if}
     {/if}
   {/snippet}
   {#snippet actions()}
@@ -72,12 +79,12 @@
   {#if reasons.length}
     <Card title="Status reasons">
       <ul class="divided" data-fact="reasons">
-        {#each reasons.slice(0, REASONS_SHOWN) as { status, reason, count: total, examples } (`${status} ${reason}`)}
+        {#each reasons.slice(0, REASONS_SHOWN) as { status, reason, count: number, examples } (`${status} ${reason}`)}
           <li>
             <strong class={status}><span aria-hidden="true">{SIGNS[status] ?? "?"}</span> {reason}</strong>
             <span class="small dim">
               {status}: {examples.join(", ")}
-              {#if total > examples.length}and {count(total - examples.length)} more{/if}
+              {#if number > examples.length}and {count(number - examples.length)} more{/if}
             </span>
           </li>
         {/each}

@@ -1,28 +1,53 @@
-/** The instances of one service: a stream of changes in the present, a single read in the past. */
+/**
+ * The instances of one service: a stream of changes in the present, a single read in the past.
+ *
+ * Of a large service, only the first page of the passing instances is loaded, until the URL wants all rows.
+ */
 
-import type { StreamHandle } from "coordinator-sdk/connection";
+import { hasCode, type StreamHandle } from "coordinator-sdk/connection";
 import type { Instance } from "coordinator-sdk/protocol";
 import { untrack } from "svelte";
 
+import { records } from "../../lib/systemkey";
 import { cluster } from "../../state/cluster.svelte";
+import { wantsAllRows } from "../../state/listing.svelte";
 import { place } from "../../state/place.svelte";
-import { Resource } from "../../state/resource.svelte";
+import { PAGE_ITEMS, read, Resource } from "../../state/resource.svelte";
 import { session } from "../../state/session.svelte";
+import { STATUSES } from "../../ui/statuses";
 import { Roster, type Listed } from "./roster";
 
 const AGAIN_MS = 1_000;
+/** Each attempt for a part scans the service, even on a member without a leader. */
+const PART_AGAIN_MS = 5_000;
 /** Changes within this interval are rendered together. */
 const FRAME_MS = 100;
 
-export function instancesOf(service: string): Resource<Listed> {
+/** Follow a service's instances. `total` counts them while only a part is loaded, and is otherwise undefined. */
+export function instancesOf(service: string): { instances: Resource<Listed>; total: () => number | undefined } {
   const instances = new Resource<Listed>();
+  let isWhole = $state<boolean>();
+  const summary = read("services.list", () => ({ prefix: service, limit: 1 }), {
+    scopes: () => [records(place.namespace, "services", "instance", service)],
+    isWanted: () => !isWhole,
+    isScan: true,
+  });
+  const counts = $derived(summary.value?.services.find((each) => each.service === service));
+  $effect.pre(() => {
+    if (wantsAllRows()) isWhole = true;
+    else if (!summary.isLoading) isWhole ||= (counts?.statuses["passing"] ?? 0) <= PAGE_ITEMS;
+  });
+  $effect.pre(() => {
+    // A filter must not be applied to a part.
+    if (isWhole) instances.value = undefined;
+  });
   $effect(() => {
     const { namespace, rev } = place;
     void [cluster.epoch, session.rightsChanges];
-    if (!cluster.isLive) return;
-    return untrack(() => (rev ? read(instances, namespace, service, rev) : follow(instances, namespace, service)));
+    if (!cluster.isLive || isWhole === undefined) return;
+    return untrack(() => (rev ? readPast(instances, namespace, service, rev) : follow(instances, namespace, service, !isWhole)));
   });
-  return instances;
+  return { instances, total: () => (isWhole ? undefined : counts?.instances) };
 }
 
 /** Read one instance without the others of its service; undefined if it is not registered. */
@@ -42,7 +67,7 @@ export function readInstance({ namespace, service, instance }: Instance): Promis
   });
 }
 
-function read(
+function readPast(
   instances: Resource<Listed>,
   namespace: string,
   service: string,
@@ -65,15 +90,18 @@ function read(
   return () => (isOver = true);
 }
 
-function follow(instances: Resource<Listed>, namespace: string, service: string): () => void {
+function follow(instances: Resource<Listed>, namespace: string, service: string, isPartial: boolean): () => void {
   let isOver = false;
   let timer = 0;
   let roster = new Roster();
-  let stream: StreamHandle;
+  let loadedPassing = 0;
+  let stream: StreamHandle | undefined;
 
   function show(): void {
     timer = 0;
     instances.value = roster.listed();
+    // Otherwise, the last loaded instance would seem to be the last healthy one.
+    if (isPartial && (instances.value.statuses["passing"] ?? 0) < loadedPassing / 2) void beginWithPart();
   }
 
   function replace(all: Instance[]): void {
@@ -93,11 +121,39 @@ function follow(instances: Resource<Listed>, namespace: string, service: string)
     }
   }
 
-  function begin(): void {
+  async function beginWithPart(): Promise<void> {
+    stream?.cancel();
+    loadedPassing = 0;
+    const discover = (statuses: string[], limit = 0) => cluster.client.call("services.discover", { namespace, service, statuses, limit });
+    try {
+      const [first, others] = await Promise.all([
+        discover(["passing"], PAGE_ITEMS),
+        discover(STATUSES.filter((status) => status !== "passing")),
+      ]);
+      if (isOver) return;
+      // The answers may differ in their revision, so an instance can be in both, and the stream starts at the earlier.
+      replace([...new Map([...first.instances, ...others.instances].map((each) => [each.instance, each])).values()]);
+      loadedPassing = first.instances.length;
+      begin(Math.min(first.revision, others.revision));
+    } catch (error) {
+      if (!isOver) ended(error as Error);
+    }
+  }
+
+  function ended(error: Error): void {
+    if (isOver || hasCode(error, "connection_lost")) return;
+    if (hasCode(error, "no_leader")) void readLocalState();
+    else instances.fail(error);
+    if (hasCode(error, "permission_denied")) clearTimeout(timer);
+    else timer = window.setTimeout(instances.reload, isPartial ? PART_AGAIN_MS : AGAIN_MS);
+  }
+
+  function begin(start_revision = 0): void {
     instances.error = null;
+    stream?.cancel();
     stream = cluster.client.stream(
       "services.watch",
-      { namespace, service },
+      { namespace, service, start_revision },
       {
         item: (item) => {
           if (item.type === "snapshot") {
@@ -108,22 +164,16 @@ function follow(instances: Resource<Listed>, namespace: string, service: string)
           for (const instance of item.removed) roster.remove(instance.instance);
           timer ||= window.setTimeout(show, FRAME_MS);
         },
-        ended: (error) => {
-          if (isOver || error.code === "connection_lost") return;
-          if (error.code === "no_leader") void readLocalState();
-          else instances.fail(error);
-          if (error.code === "permission_denied") clearTimeout(timer);
-          else timer = window.setTimeout(begin, AGAIN_MS);
-        },
+        ended,
       },
     );
   }
 
-  instances.reload = begin;
-  begin();
+  instances.reload = () => void (isPartial ? beginWithPart() : begin());
+  instances.reload();
   return () => {
     isOver = true;
     clearTimeout(timer);
-    stream.cancel();
+    stream?.cancel();
   };
 }

@@ -2,10 +2,11 @@
   import type { LeaseInfo, SessionInfo } from "coordinator-sdk/protocol";
 
   import { count, inOrder, plural, process, span } from "../../lib/format";
+  import { loadedUpTo, readListing } from "../../state/listing.svelte";
   import { href } from "../../state/place.svelte";
-  import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
+  import FirstPage from "../../ui/FirstPage.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
   import { matching } from "../../ui/matching";
@@ -14,10 +15,10 @@
   import Time, { timeLeft } from "./Time.svelte";
 
   const NAMES_SHOWN = 3;
-  const answer = read("sessions.list", undefined, { everyMs: 2_000 });
+  const answer = readListing("sessions.list", { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
   const shown = $derived(sessions.toSorted((a, b) => inOrder(process(a), process(b))));
-  const leaseList = read("leases.list", undefined, { everyMs: 3_000 });
+  const leaseList = readListing("leases.list", { everyMs: 3_000 });
   const leases = $derived(leaseList.value?.leases ?? []);
 
   function moreOf(names: string[]): string {
@@ -51,7 +52,9 @@
 
 <Head title="Sessions and leases">
   {#snippet summary()}
-    {#if answer.value}
+    {#if loadedUpTo(answer) || loadedUpTo(leaseList)}
+      <FirstPage />
+    {:else if answer.value}
       {plural(sessions.length, "session")}. When a session expires, everything that it holds is released.
     {/if}
   {/snippet}

@@ -6,7 +6,7 @@
   import { records } from "../../lib/systemkey";
   import { dialog } from "../../state/dialog.svelte";
   import { place } from "../../state/place.svelte";
-  import { readListing } from "../../state/resource.svelte";
+  import { readListing } from "../../state/listing.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
