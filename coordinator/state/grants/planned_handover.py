@@ -42,6 +42,9 @@ if TYPE_CHECKING:
 SUCCESSORS_SEEN_MAX = 1000
 """Limit on the waiters scanned for a successor on the requested host."""
 
+NOTICE_MS = 1000
+"""How long a holder has to stop for a successor that has queued only after the hand-over began."""
+
 NOT_LEFT = "it did not leave in time when asked to"
 """The reason in a replaced holder's ticket; the reason for the hand-over is appended.
 
@@ -55,6 +58,13 @@ def _handed_over_with(txn: DomainTxn, held: KeyValue) -> Sequence[str]:
     With a timer for each, the first could let the holder stay, and the second then replace it.
     """
     return decode_sole_holder(held.value).also if txn.format >= features.SET_HAND_OVERS else ()
+
+
+def _is_late(txn: DomainTxn, held: KeyValue, successor: KeyValue) -> bool:
+    """Return whether a holder may have gone on working because, until just now, nobody waited."""
+    if txn.format < features.LATE_SUCCESSORS or successor.create_revision <= held.mod_revision:
+        return False
+    return txn.meta.clock_ms - decode_waiter(successor.value).since_ms < NOTICE_MS
 
 
 def timer_key(domain: str, namespace: str, name: str, token: int) -> bytes:
@@ -116,11 +126,18 @@ class HandOver:
             return
         names = name, *_handed_over_with(txn, held)
         firsts = (self._queue.first_waiter(txn, namespace, each) for each in names)
-        if any(first is not None and self._queue.can_follow(txn, held, first) for first in firsts):
+        successors = [
+            first
+            for first in firsts
+            if first is not None and self._queue.can_follow(txn, held, first)
+        ]
+        if not successors:
+            self._mark_holder(txn, held, "")
+        elif all(_is_late(txn, held, each) for each in successors):
+            txn.set_timer(self._timer_key(namespace, name, token), NOTICE_MS)
+        else:
             reason = decode_sole_holder(held.value).asked_to_leave
             self._queue.revoke_grant(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
-        else:
-            self._mark_holder(txn, held, "")
 
     def _mark_holder(self, txn: DomainTxn, held: KeyValue, reason: str) -> None:
         """Record why a holder is asked to leave; an empty reason lets it stay. The token stays.

@@ -12,6 +12,7 @@ from coordinator.domains.elections.model import VIEW as ELECTIONS_VIEW
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.state.grants.grant_records import decode_waiter
+from coordinator.state.grants.planned_handover import NOTICE_MS
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, NotHeld
 from coordinator_sdk.protocol.elections import (
@@ -116,6 +117,23 @@ def test_a_hand_over_is_cancelled_when_no_waiter_is_left(machine):
     machine.run_timer(leave_timer(machine))
     assert (state(machine, "t1").state, state(machine, "t1").reason) == ("granted", "")
     assert machine.get(key).value == record.value
+
+
+@pytest.mark.parametrize(("format", "holder"), [(10, "t5"), (11, "t1")])
+def test_a_successor_that_arrives_at_the_deadline_postpones_it(format, holder):
+    """`coordctl` keeps its command running while nobody waits, and needs time to stop it."""
+    machine = FakeMachine(DOMAIN, sessions=5, format=format)
+    for session in (1, 2):
+        acquire(machine, session, f"t{session}")
+    hand_over(machine)
+    machine.apply(LockCancel(NS, NAME, "t2"))
+    acquire(machine, 5, "t5")
+    machine.run_timer(leave_timer(machine))
+    assert tickets(machine)[0] == holder
+    if holder == "t1":
+        machine.clock_ms += NOTICE_MS
+        machine.run_timer(leave_timer(machine))
+    assert tickets(machine) == ["t5"]
 
 
 def test_a_hand_over_needs_holder_successor_and_token(machine):
