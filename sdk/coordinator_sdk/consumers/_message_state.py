@@ -203,16 +203,18 @@ class MessageState:
     def time_out(self, reason: str, *, is_held: bool) -> None:
         """Cancel its body, and return it to the group as a failed try."""
         is_threaded = self.slot is not None and bool(self.slot.thread or self.slot.threads)
-        self._take_away(reason, self._fail_try(reason), waits=is_held and not is_threaded)
+        self._take_away(reason, self._fail_try(reason), waits=is_held, is_overdue=is_threaded)
 
-    def _take_away(self, reason: str, back: GivenBack, *, waits: bool) -> None:
+    def _take_away(
+        self, reason: str, back: GivenBack, *, waits: bool, is_overdue: bool = False
+    ) -> None:
         # This comes first, because canceling a call of `run_in_executor` hides its origin.
-        is_late = waits and self._returns_later(back, self.slot)
+        is_late = waits and self._returns_later(back, self.slot, is_overdue)
         self.lose(reason)
         if not is_late:
             self.batch.report(back=[back])
 
-    def _returns_later(self, back: GivenBack, slot: Slot | None) -> bool:
+    def _returns_later(self, back: GivenBack, slot: Slot | None, is_overdue: bool = False) -> bool:
         """Keep an ordered message until its work has ended; return False if there is no need."""
         batch, consumer = self.batch, self.batch.consumer
         if slot is None or not consumer._ordered_by:
@@ -220,7 +222,8 @@ class MessageState:
         if not ((steps := steps_of(slot)) or slot.threads or self.slot is not None):
             return False
         place = consumer._namespace, consumer.group, batch.session.id, batch.token
-        LateRelease(self.title, batch.session, MessageSettle(*place, back=[back]), steps, slot=slot)
+        request = MessageSettle(*place, back=[back])
+        LateRelease(self.title, batch.session, request, steps, slot=slot, is_overdue=is_overdue)
         batch._forget(self.number)
         return True
 

@@ -295,6 +295,7 @@ class _Holdings:
             if part := self._parts.get(number):
                 part.is_abandoned = True
                 part._give_up("its share was dropped without being closed")
+                part._pass_on()
         await self.close()
 
     async def close(self) -> None:

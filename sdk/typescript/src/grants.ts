@@ -7,7 +7,7 @@ import { CoordinatorError, hasCode, ignore, invalid, isTemporary, warnIfDenied }
 import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
 import { randomId, warn } from "./platform.ts";
-import { LEAVE_MS, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
+import { LEAVE_MS, marginMs, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
 import { abortable, after, afterInBackground, at, backoff, now, sleep, type Timer, within } from "./time.ts";
 
 /** How long a failed wait gives its ticket to leave the queue. After that, it leaves in the background. */
@@ -102,6 +102,8 @@ export class Ticket {
   #timer: Timer | undefined;
   /** Reports a callback that continues after its loss. */
   #overrunTimer: Timer | undefined;
+  /** Releases a grant that was given up, if its callback does not end first. */
+  #passOnTimer: Timer | undefined;
   /** The running time limit. */
   #countdown: { deadline: number; expire(): void; cancel(): void } | undefined;
   #detach: () => void = ignore;
@@ -196,7 +198,7 @@ export class Ticket {
     return result;
   }
 
-  /** Lose the grant `ms` from now, and pass it on without waiting for the callback. Undefined sets no limit. */
+  /** Lose the grant `ms` from now. Undefined sets no limit. */
   setTimeLimit(ms: number | undefined): void {
     this.#countdown?.cancel();
     this.#countdown = undefined;
@@ -206,9 +208,18 @@ export class Ticket {
     this.#countdown = { deadline, expire, cancel: at(deadline, expire) };
   }
 
+  /** Lose the grant. It passes on when the callback has ended, or else as late as in a partition. */
   #giveUp(reason: string): void {
+    this.#passOnTimer ??= after(marginMs(this.#session.ttlMs), () => this.#passOn());
     this.lose(reason);
+  }
+
+  #passOn(): void {
+    if (this.#passOnTimer === undefined) return;
+    clearTimeout(this.#passOnTimer);
+    this.#passOnTimer = undefined;
     this.#sendRelease().catch(ignore);
+    this.#onEnd();
   }
 
   /** Record that the grant has ended without the holder's consent. */
@@ -229,7 +240,7 @@ export class Ticket {
 
   /** End the wait, or ask the callback to stop. In that case, return a promise for the end of the grant. */
   #stop(error: CoordinatorError): Promise<void> | void {
-    if (this.#state !== "held") return this.#outcome.reject(error);
+    if (this.#state !== "held" && this.#passOnTimer === undefined) return this.#outcome.reject(error);
     return new Promise((resolve) => {
       this.#onEnd = resolve;
       this.interrupt(error.message);
@@ -350,7 +361,7 @@ export class Ticket {
     if (this.#countdown) this.setTimeLimit(undefined);
     if (!this.#stream?.mayBeApplied) this.#stream?.cancel();
     this.#controller.abort(reason);
-    this.#onEnd();
+    if (this.#passOnTimer === undefined) this.#onEnd();
   }
 
   async #leaveQueue(): Promise<void> {
@@ -367,6 +378,7 @@ export class Ticket {
   async #release(): Promise<void> {
     if (!this.isHeld) {
       clearTimeout(this.#overrunTimer);
+      this.#passOn();
       return this.#leaveSession();
     }
     this.#end(new CoordinatorError("not_held", `${this.#title} has been released`));

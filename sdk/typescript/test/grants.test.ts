@@ -216,6 +216,18 @@ test("at its time limit a lock passes on while the callback still runs", async (
   await assert.rejects(stuck, { code: "lock_lost", message: /time limit of 20 ms/ });
 });
 
+test("at its time limit a lock is kept for a callback that stops", async (t) => {
+  const [{ locks }, name] = [await open(t), unique()];
+  let wasFree: boolean | undefined;
+  const stopping = locks.request(name, { timeLimitMs: 20, ttlMs: 1_000_000 }, async (lock) => {
+    await aborted(lock.signal);
+    wasFree = await locks.request(name, { ifAvailable: true }, (rival) => rival !== null);
+  });
+  await assert.rejects(stopping, { code: "lock_lost" });
+  assert.equal(wasFree, false);
+  await locks.request(name, () => {});
+});
+
 test("extend replaces a time limit, which may exceed the range of a timer", async (t) => {
   const [{ locks }, name] = [await open(t), unique()];
   const busy = locks.request(name, { timeLimitMs: 2 ** 32 }, async (lock) => {

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import gc
 import math
+import threading
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -30,6 +31,7 @@ from coordinator_sdk._grants import time_limit
 from tests.sdk.server import FakeServer
 from tests.support.call_counts import counted_calls
 from tests.support.member import running
+from tests.support.waiting import block_until, until
 
 SHORT = 0.01
 LONG = 1000
@@ -104,6 +106,82 @@ async def test_it_passes_on_while_a_thread_is_stuck(url: str) -> None:
 
 
 @pytest.mark.medium
+@pytest.mark.parametrize("end", ["time limit", "health check"])
+async def test_it_is_kept_until_the_block_and_its_thread_have_ended(url: str, end: str) -> None:
+    """With this TTL, a stuck holder would keep it for longer than the test may take."""
+    runs, may_end = threading.Event(), threading.Event()
+    check = {"check": lambda: not runs.is_set(), "every": SHORT, "failures": 1}
+    async with Client(url) as client:
+        rival = client.locks.lock("l")
+        lock = client.locks.lock("l", ttl=LONG, **({} if end == "time limit" else check))
+
+        async def hold() -> None:
+            async with lock:
+                step = asyncio.create_task(
+                    asyncio.to_thread(lambda: runs.set() or may_end.wait(30))
+                )
+                try:
+                    await until(runs.is_set)
+                    await lock.extend(SHORT if end == "time limit" else None)
+                    await asyncio.shield(step)
+                finally:
+                    assert not await rival.try_acquire()
+
+        with pytest.raises(LockLost, match=end):
+            await hold()
+        assert not await rival.try_acquire()
+        may_end.set()
+        await rival.acquire()
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("kind", ["lock", "job", "schedule", "message"])
+async def test_a_thread_may_stop_before_its_successor_starts(url: str, kind: str) -> None:
+    options: dict[str, Any] = {"time_limit": SHORT, "ttl": LONG}
+    client, seen = sync.Client(url), []
+
+    def work(held: Any) -> None:
+        if not seen:
+            is_lost = lambda: held.lost.is_set() or not getattr(held, "token", True)  # noqa: E731
+            block_until("the time limit", is_lost)
+            for _ in range(5):  # More round trips than a release would take.
+                client.kv.put("k", "v")
+            seen.append(is_kept())
+
+    def is_kept() -> bool:
+        if kind == "message":
+            return not client.consumers.get("n").dead
+        if kind == "schedule":
+            return client.schedules.get("n").runs[0].state != "failed"
+        return (
+            client.jobs.get("n").state == "running" if kind == "job" else bool(client.locks.list())
+        )
+
+    def hold() -> None:
+        client.connect()
+        if kind == "message":
+            client.topics.publish("n", "", headers={"key": "a"})
+            client.topics.handler("n", group="n", ordered_by="key", tries=1, **options)(work)
+        elif kind == "schedule":
+            client.schedules.every("366d", "n", **options)(work)
+            client.schedules.ready()
+            client.schedules.run("n")
+        elif kind == "job":
+            with pytest.raises(TimeoutError):
+                client.jobs.once("n", work, **options)
+        else:
+            with pytest.raises(LockLost), client.locks.lock("n", **options) as lock:
+                work(lock)
+        block_until("the release", lambda: seen and not is_kept())
+
+    try:
+        await asyncio.to_thread(hold)
+    finally:
+        await asyncio.to_thread(client.close)
+    assert seen == [True]
+
+
+@pytest.mark.medium
 async def test_a_write_is_refused_before_a_late_timer_fires(url: str, clock: Clock) -> None:
     async with Client(url) as client:
         lock = await client.locks.lock("l", time_limit=LONG).acquire()
@@ -172,6 +250,8 @@ async def test_nested_limits(client: Client, clock: Clock) -> None:
     await make(time_limit=2 * SHORT).acquire()
     await outer.lost.wait()
     assert "0.02 s" in outer.reason_lost
+    with pytest.raises(LockLost):
+        await outer.release()
     assert await client.locks.lock("l").try_acquire()
 
 

@@ -34,7 +34,6 @@ AT_ONCE = 14
 
 ORPHAN = "A child process can outlive a program that does not stop it."
 SLOW_STOP = "Work that is slow to stop can outlast a lost grant."
-TIME_LIMIT = "A `time_limit` in the SDKs can take a grant from running work."
 
 
 def exists(cell: Cell) -> bool:
@@ -51,13 +50,9 @@ def exists(cell: Cell) -> bool:
 def excuse(cell: Cell) -> str | None:
     """Return the line of "Not promised" by which a cell may overlap."""
     client, kind, ending, work = cell
-    if client == "coordctl" or work == "inline":
+    if client == "coordctl" or work != "child":
         return None
-    if ending == "time limit":
-        return TIME_LIMIT if kind == "lock" or client == "sync" else None
-    if work != "child":
-        return None
-    if ending == "partition":
+    if ending == "partition" or (ending == "time limit" and (kind == "lock" or client == "sync")):
         return SLOW_STOP
     # SIGTERM does not interrupt a lock's block, and an exit does not wait for a worker's thread.
     has_no_cleanup = (
@@ -90,9 +85,7 @@ async def check(cells: list[Cell], url: str, folder: Path) -> None:
     print(*(f"{cell}: {amount:.2f} s" for cell, amount in overlaps.items()), sep="\n")  # noqa: T201
     assert not [cell for cell in overlaps if excuse(cell) is None]
     for cell, amount in overlaps.items():
-        # A time limit leaves the process alive, so a step that a kill would have ended goes on.
-        if (excuse(cell), cell.work) != (TIME_LIMIT, "pool"):
-            assert amount <= seconds[cell._replace(ending="kill")], cell
+        assert amount <= seconds[cell._replace(ending="kill")], cell
 
 
 @pytest.mark.parametrize("holder", HOLDERS, ids=" ".join)
@@ -121,5 +114,5 @@ async def test_a_sample_of_the_table(url: str, tmp_path: Path) -> None:
 
 def test_every_excuse_is_a_line_of_not_promised() -> None:
     limits = (ROOT / "docs/guarantees.md").read_text().partition("## Not promised")[2]
-    for line in (ORPHAN, SLOW_STOP, TIME_LIMIT):
+    for line in (ORPHAN, SLOW_STOP):
         assert f"- **{line}**" in limits
