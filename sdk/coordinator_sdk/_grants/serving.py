@@ -16,7 +16,7 @@ from ..errors import InvalidRequest, Misdirected, NotHeld
 from ..protocol._owners import Target, part_number
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
 from .handover import Replaceable
-from .steps import has_steps_under, steps_under
+from .steps import Step, is_running, steps_marked, steps_under
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -54,6 +54,7 @@ class Serving(Replaceable):
         if self._gate is not None:
             raise InvalidRequest(f"{self._full_name} is being served already: call serve() once")
         self._gate = gate = Gate(self)
+        self._has_served = True
         self._slot = gate.slot  # The holder may release without waiting for this call.
         ends = [asyncio.ensure_future(each.wait()) for each in (self.asked_to_leave, gate.aborted)]
         try:
@@ -106,7 +107,10 @@ class Gate:
         self.aborted = asyncio.Event()
         self.slot = Slot(lambda _: None, None, None)
         self._instances = grant._link.workers.instances
-        self._requests: set[Body | ThreadBody] = set()
+        self._requests: dict[Body | ThreadBody, object] = {}
+        """The running requests, with the marks of their steps."""
+        self._steps: set[Step] = set()
+        """What overdue requests were running in threads when they were canceled."""
         self._on_idle: list[Callable[[], object]] = []
 
     @staticmethod
@@ -120,7 +124,7 @@ class Gate:
         gate: Gate | None = claim and claim.grants.get(part_number(target.key, claim.parts))
         if gate is None or not gate.grant.held:
             raise _refusal(target)
-        gate._requests.add(request)
+        gate._requests[request] = None
         gate.slot.hold()
         gate.slot.threads += 1
         return gate
@@ -134,11 +138,10 @@ class Gate:
                 refused something else.
         """
         is_cancelled = request.end()
-        self._requests.discard(request)
+        self._requests.pop(request, None)
         self.slot.threads -= 1
         self.slot.release()
-        while self._on_idle and not self._requests:
-            self._on_idle.pop(0)()
+        self._call_if_idle()
         if is_cancelled and isinstance(error, INTERRUPTIONS):
             self.grant.check()
             ended = f"the function of {self.grant._full_name} has ended"
@@ -165,30 +168,44 @@ class Gate:
 
     def limit_to_grace(self) -> None:
         """Cancel the requests that outlast the grace period, because nobody serves meanwhile."""
-        workers = self.grant._link.workers
+        if not self._requests:
+            return
+        workers, loop = self.grant._link.workers, asyncio.get_running_loop()
+        slot = Slot(workers.slots.discard, self._cancel_overdue, None)
+        workers.slots.add(slot)  # A shutdown cancels it after a grace period of its own.
 
-        def cancel() -> None:
-            if workers.is_draining:  # A shutdown has a grace period of its own.
-                return
-            if has_steps_under(self.grant._ticket):  # Its thread would outlive the request.
-                self.limit_to_grace()
-                return
-            for request in self._requests:
-                request.cancel(self._overdue)
+        def on_timer() -> None:
+            nonlocal timer
+            if workers.is_draining:
+                timer = loop.call_later(POLL_SECONDS, on_timer)
+            else:
+                slot.cancel()
 
-        timer = asyncio.get_running_loop().call_later(max(workers.grace, POLL_SECONDS), cancel)
-        self.when_idle(timer.cancel)
+        timer = loop.call_later(workers.grace, on_timer)
+        self.when_idle(lambda: timer.cancel())
+        self.when_idle(slot.end)
+
+    def _cancel_overdue(self) -> None:
+        # This comes first, because canceling a call of `run_in_executor` hides its origin.
+        self._steps |= steps_marked(self._requests.values())
+        for request in self._requests:
+            request.cancel(self._overdue)
 
     @property
     def _overdue(self) -> str:
         return f"{self.grant._full_name} is moving, and a request has outlasted the grace period"
 
     def when_idle(self, callback: Callable[[], object]) -> None:
-        """Call a function once no request is running."""
-        if self._requests:
-            self._on_idle.append(callback)
-        else:
-            callback()
+        """Call a function once no request is running, nor the thread of an overdue one."""
+        self._on_idle.append(callback)
+        self._call_if_idle()
+
+    def _call_if_idle(self) -> None:
+        while self._on_idle and not self._requests:
+            if is_running(self._steps):
+                asyncio.get_running_loop().call_later(POLL_SECONDS, self._call_if_idle)
+                return
+            self._on_idle.pop(0)()
 
     async def wait_until_idle(self) -> None:
         """Wait until no request is running."""
@@ -205,7 +222,7 @@ async def admitted(link: ClusterConnection, target: Target) -> AsyncIterator[Any
     request = Body(task)
     gate = Gate.admit(link, target, request)
     try:
-        with steps_under(gate.grant._ticket):
+        with steps_under(gate.grant._ticket) as gate._requests[request]:
             yield gate.grant
     except BaseException as error:
         gate.leave(request, error)

@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import signal
 import threading
+from contextvars import Context
+from functools import partial
 from typing import Any
 
 import pytest
@@ -80,6 +82,72 @@ async def test_a_part_waits_for_the_threads_of_its_blocks(world: World, is_in_bl
     assert await is_kept(world, token) is is_in_block
     may_end.set()
     await released(world, token)
+
+
+@pytest.mark.parametrize("call", ["to_thread", "run_in_executor"])
+async def test_the_thread_of_an_overdue_request_keeps_its_part(world: World, call: str) -> None:
+    owner = await world.owner(1, grace=0)
+    runs, may_end = threading.Event(), threading.Event()
+    world.stack.callback(may_end.set)
+    await until(lambda: owner.parts)
+    token = owner.parts[0].token
+
+    def step() -> None:
+        runs.set()
+        may_end.wait()
+
+    async def request() -> None:
+        async with owner.client.groups.part(world.name, "key"):
+            in_executor = partial(asyncio.get_running_loop().run_in_executor, None)
+            await (asyncio.to_thread if call == "to_thread" else in_executor)(step)
+
+    running = asyncio.create_task(request())
+    await until(runs.is_set)
+    await owner.registration.drain()
+    with pytest.raises(NotHeld, match="grace period"):
+        await running
+    assert await is_kept(world, token)
+    assert owner.parts, "the function must outlive the thread"
+    may_end.set()
+    await released(world, token)
+
+
+@pytest.mark.parametrize("grace", [0.1, 600])
+async def test_a_shutdown_cancels_an_endless_request(world: World, grace: float) -> None:
+    """A web server waits for its requests, so after the drain nothing else would end it."""
+    owner = await world.owner(1, grace=grace)
+    await until(lambda: owner.parts)
+    token, has_begun = owner.parts[0].token, asyncio.Event()
+
+    async def request() -> None:
+        async with owner.client.groups.part(world.name, "key"):
+            has_begun.set()
+            await asyncio.Event().wait()
+
+    running = asyncio.create_task(request())
+    await has_begun.wait()
+    await owner.client._link.workers.drain(0.2)  # As SIGTERM does.
+    with pytest.raises(NotHeld, match="grace period"):
+        await running
+    await released(world, token)
+
+
+async def test_a_term_that_ends_normally_waits_for_the_thread_of_a_request(world: World) -> None:
+    runs, may_end = threading.Event(), threading.Event()
+    world.stack.callback(may_end.set)
+    client = await world.connect()
+    async with client.elections.lead(world.name) as term:
+        # The task would otherwise keep the mark of the block alive.
+        serving = asyncio.create_task(term.serve(), context=Context())
+        await until(lambda: term._gate)
+        async with client.elections.term(world.name):
+            call = asyncio.create_task(asyncio.to_thread(lambda: runs.set() or may_end.wait()))
+            await until(runs.is_set)
+            call.cancel()
+        term.asked_to_leave.take("deploy")
+        await serving
+    await client.kv.put(world.name, "")
+    assert (await client.elections.get(world.name)).leader is not None
 
 
 def test_an_interrupted_thread_does_not_keep_its_part(

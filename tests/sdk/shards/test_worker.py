@@ -16,7 +16,6 @@ from coordinator_sdk import (
     Misdirected,
     NotHeld,
     Part,
-    part_of,
     sync,
 )
 from coordinator_sdk.groups._shards import BATCH
@@ -171,32 +170,6 @@ async def test_a_request_that_outlasts_the_grace_period_is_cancelled(world: Worl
         await asyncio.wait_for(endless_request(), 30)
     successor = await world.owner(1)
     await sizes([owner, successor], 0, 1)
-
-
-async def test_a_request_that_awaits_a_thread_keeps_its_part(world: World) -> None:
-    """The cancellation of a request for the other part shows that the grace period has passed."""
-    owner = await world.owner(2, grace=0.1)
-    await sizes([owner], 2)
-    keys = {part_of(key, 2): key for key in "abcdefgh"}
-    has_begun, may_end = threading.Event(), threading.Event()
-
-    async def request(number, work):
-        async with owner.client.groups.part(world.name, keys[number]):
-            await work()
-
-    def in_thread():
-        has_begun.set()
-        may_end.wait(30)
-
-    endless = asyncio.create_task(request(1, asyncio.Event().wait))
-    threaded = asyncio.create_task(request(0, lambda: asyncio.to_thread(in_thread)))
-    await until(has_begun.is_set)
-    await owner.registration.drain()
-    with pytest.raises(NotHeld, match="grace period"):
-        await asyncio.wait_for(endless, 30)
-    await owner.client.kv.get(world.name)
-    may_end.set()
-    await threaded
 
 
 async def test_closing_gives_a_request_its_own_grace_period(world: World) -> None:
