@@ -46,8 +46,8 @@ class Serving(Replaceable):
         Raises:
             SessionLost: It was lost.
             NotHeld: It is not held.
-            InvalidRequest: It is being served already, or only ``coordctl run`` registers this
-                process.
+            InvalidRequest: It is being served already, only ``coordctl run`` registers this
+                process, or another worker serves the same shards on its port.
         """
         self.check()
         self._link.workers.instances.check_can_announce()
@@ -63,7 +63,7 @@ class Serving(Replaceable):
             gate.close()
             await gate.wait_until_idle()
             if gate.aborted.is_set():
-                raise self._unusable_error()
+                raise gate.refusal or self._unusable_error()
         finally:
             for end in ends:
                 end.cancel()
@@ -99,12 +99,14 @@ class Gate:
     Attributes:
         grant: That grant.
         aborted: Set once it has ended, or its function has.
+        refusal: Why the process may not serve, if that has aborted it.
         slot: Counts each request as a thread, so that a release is delayed until all have ended.
     """
 
     def __init__(self, grant: Serving) -> None:
         self.grant = grant
         self.aborted = asyncio.Event()
+        self.refusal: InvalidRequest | None = None
         self.slot = Slot(lambda _: None, None, None)
         self._instances = grant._link.workers.instances
         self._requests: dict[Body | ThreadBody, object] = {}
@@ -165,6 +167,11 @@ class Gate:
         self.aborted.set()
         for request in self._requests:
             request.cancel(f"{self.grant._full_name} is no longer served")
+
+    def refuse(self, error: InvalidRequest) -> None:
+        """Make `Serving.serve` raise an error."""
+        self.refusal = error
+        self.abort()
 
     def limit_to_grace(self) -> None:
         """Cancel the requests that outlast the grace period, because nobody serves meanwhile."""

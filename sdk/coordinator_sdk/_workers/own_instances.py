@@ -15,6 +15,7 @@ from weakref import WeakKeyDictionary
 from ..errors import InvalidRequest
 from ..protocol._owners import entries_of
 from ..protocol.services import CRITICAL, DRAINING, MAINTENANCE
+from . import port_reservations
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -26,6 +27,10 @@ SERVICE_VARIABLE: Final = "COORD_SERVICE"
 UNDER_PARENT: Final = (
     "serve() needs the application to register itself, so that it can announce what it serves: "
     "start its server without coordctl, and with one worker"
+)
+SEVERAL_WORKERS: Final = (
+    "serve() needs one process for each instance, because a call cannot be steered to one of "
+    "several workers: run one worker on each port"
 )
 HOST_DRAINING: Final = "host draining"
 """The status of an instance whose host must release everything, even without a successor."""
@@ -52,11 +57,13 @@ class Claim:
         parts: How many parts there are in all.
         grants: The grants, by the number of their part.
         bitmap: The same numbers, as bits.
+        reservations: What keeps other processes from serving it on each of the client's ports.
     """
 
     parts: int = 1
     grants: dict[int, Any] = field(default_factory=dict)
     bitmap: int = 0
+    reservations: dict[str, Any] = field(default_factory=dict)
 
 
 class OwnInstances:
@@ -74,6 +81,7 @@ class OwnInstances:
         self.on_status: set[Callable[[], object]] = set()
         self.on_claims: set[Callable[[], object]] = set()
         self.is_leaving = False
+        self._ports: WeakKeyDictionary[object, str] = WeakKeyDictionary()
         self._statuses: WeakKeyDictionary[object, str] = WeakKeyDictionary()
 
     def report(self, source: object, status: str) -> None:
@@ -101,11 +109,39 @@ class OwnInstances:
         if os.environ.get(SERVICE_VARIABLE) and not self.on_claims:
             raise InvalidRequest(UNDER_PARENT)
 
+    def add_port(self, source: object, port: str) -> None:
+        """Record where an instance is called, and stop serving what another process serves there."""
+        self._ports[source] = port
+        for name, claim in list(self.claims.items()):
+            try:
+                self._reserve_ports(name, claim)
+            except InvalidRequest as refusal:
+                for gate in list(claim.grants.values()):
+                    gate.refuse(refusal)
+
+    def remove(self, source: object) -> None:
+        """Forget an instance that has deregistered."""
+        self._ports.pop(source, None)
+        self.report(source, "")
+
+    def _reserve_ports(self, name: str, claim: Claim) -> None:
+        for port in self._ports.values():
+            if port not in claim.reservations:
+                try:
+                    claim.reservations[port] = port_reservations.reserve(f"{port} {name}")
+                except FileExistsError:
+                    raise InvalidRequest(f"{SEVERAL_WORKERS}; another one has {port}") from None
+
     def serve(self, name: str, parts: int, number: int, grant: object) -> None:
-        """Begin to accept requests for a part."""
+        """Begin to accept requests for a part.
+
+        Raises:
+            InvalidRequest: Another process serves that claim on the same port.
+        """
         claim = self.claims[name]
         claim.parts, claim.grants[number] = parts, grant
         claim.bitmap |= 1 << number
+        self._reserve_ports(name, claim)
         _call_all(self.on_claims)
 
     def withdraw(self, name: str, number: int, grant: object) -> None:
@@ -115,7 +151,8 @@ class OwnInstances:
             del claim.grants[number]
             claim.bitmap ^= 1 << number
             if not claim.grants:
-                del self.claims[name]
+                for reservation in self.claims.pop(name).reservations.values():
+                    port_reservations.release(reservation)
             _call_all(self.on_claims)
 
     def metadata(self) -> dict[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from collections.abc import Callable
 
@@ -351,3 +352,24 @@ async def test_another_number_of_parts_is_refused_at_the_start(world: World) -> 
 async def test_bad_arguments_are_named(world: World, call: Callable, field: str) -> None:
     with pytest.raises(InvalidRequest, match=f"^{field}: "):
         call(world.client.groups)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs abstract sockets")
+@pytest.mark.parametrize("registers", ["before serving", "while serving"])
+async def test_a_second_worker_on_a_port_is_refused_until_the_first_has_gone(
+    world: World, registers: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    first, client = await world.owner(2), await world.connect()
+    await sizes([first], 2)
+    claims = client._link.workers.instances.claims
+    if registers == "while serving":
+        client.groups.shards(world.name, 2)(Part.serve)
+        await until(lambda: claims)
+    registration = await client.services.register(world.name, address="127.0.0.1", port=first.port)
+    if registers == "before serving":
+        client.groups.shards(world.name, 2)(Part.serve)
+    await until(lambda: "needs one process for each instance" in caplog.text)
+    assert (len(first.parts), claims) == (1, {})
+    await first.registration.drain()  # It stays listed, like a process that has crashed.
+    await until(lambda: [len(claim.grants) for claim in claims.values()] == [2])
+    await registration.deregister()
