@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from functools import lru_cache
 from heapq import heappush, heapreplace
@@ -13,10 +14,11 @@ from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, note_failure
 from .._connection.losses import LossEvent, is_handled
 from .._grants.grants import may_ask_again
+from .._parts.callback_stream import wait_for_item
 from .._workers.own_instances import HOST_DRAINING, OwnInstances
-from ..errors import CoordinatorError
+from ..errors import CoordinatorError, NotHeld
 from ..locks import Lock
-from ..protocol.groups import part_owner
+from ..protocol.groups import GroupFollow, part_owner
 from ..protocol.services import DRAINING, MAINTENANCE
 from ..protocol.tickets import _TICKET_WITH_PARTS
 from ._participant import GroupMember
@@ -98,15 +100,14 @@ class ShareMember(GroupMember):
         on_change: Callable[[], None],
     ) -> None:
         super().__init__(groups, name, None, ttl, None, None)
-        self._parts, self._on_change = parts, on_change
+        self._groups, self._parts, self._on_change = groups, parts, on_change
+        self._ttl = ttl
         self._instances: OwnInstances = self._link.workers.instances
         self._is_joining = self._has_left = False
 
     def _must_hand_over(self) -> bool:
-        instances = self._instances
-        if self.held and self._group_state.members == 1:  # No other process would do the work.
-            return instances.are_all([HOST_DRAINING])
-        return instances.is_leaving or instances.are_all(WITHDRAWN)
+        """Return whether the status of the instances keeps it out of the group."""
+        raise NotImplementedError
 
     @property
     def _is_wanted(self) -> bool:
@@ -132,13 +133,16 @@ class ShareMember(GroupMember):
         while not self.is_settled:
             self._is_joining = not self.held
             try:
-                await (self._acquire() if self._is_joining else self._release())
+                await (self._acquire() if self._is_joining else self._withdraw())
             except CoordinatorError as error:
                 if not may_ask_again(error):
                     raise
                 await asyncio.sleep(RETRY_SECONDS)
             finally:
                 self._is_joining = False
+
+    async def _withdraw(self) -> None:
+        await self._release()
 
     async def leave(self) -> None:
         """Leave the group for good."""
@@ -150,6 +154,28 @@ class ShareMember(GroupMember):
     def _wake(self) -> None:
         super()._wake()
         self._on_change()
+
+
+class _LoopMember(ShareMember):
+    """The participant of a share; the last one stays, as no other process would do the work."""
+
+    def _must_hand_over(self) -> bool:
+        instances = self._instances
+        if self.held and self._group_state.members == 1:
+            return instances.are_all([HOST_DRAINING])
+        return instances.is_leaving or instances.are_all(WITHDRAWN)
+
+    async def _withdraw(self) -> None:
+        """Leave in turn; participants that drain at once would each count on the others."""
+        if self._has_left:
+            await self._release()
+            return
+        follow = GroupFollow(self._namespace, self.name, self._ticket)
+        async with Lock(self._groups, f"{self.name}/leaving", None, self._ttl, None, None):
+            with contextlib.suppress(NotHeld):  # It has left or was removed meanwhile.
+                self._on_state(await wait_for_item(self._link, follow, lambda _: True))
+                if self.held and not self._is_wanted:
+                    await self._release()
 
 
 class _PartLock(Lock):
@@ -181,7 +207,7 @@ class _Holdings:
         self.closed = asyncio.Event()
         self._groups, self._name = groups, name
         self._ttl, self._reason = ttl, reason
-        self._member = ShareMember(groups, name, parts, ttl, self._on_change)
+        self._member = _LoopMember(groups, name, parts, ttl, self._on_change)
         self._member._reason = reason
         self._parts: dict[int, _PartLock] = {}
         self._leaving: list[_PartLock] = []  # Dropped from the last set, but not yet released.

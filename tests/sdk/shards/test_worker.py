@@ -113,6 +113,17 @@ async def test_a_share_hands_over_once_it_has_a_successor(
     await sizes([first, second], 2, 2)
 
 
+async def test_one_share_keeps_the_parts_if_all_drain_at_once(world: World) -> None:
+    owners = [await world.owner(), await world.owner()]
+    for owner in owners:
+        start_loop(world, owner)
+    await sizes(owners, 2, 2)
+    for owner in owners:  # As SIGTERM does; neither can learn of the other in between.
+        owner.client._link.workers.instances.leave()
+    await until(lambda: sorted(len(each.parts) for each in owners) == [0, 4])
+    assert (await world.client.groups.get(world.name)).members == 1
+
+
 async def test_a_share_keeps_its_parts_in_its_own_maintenance(world: World) -> None:
     """A loop may stay out of traffic while it loads its parts, or until it has some."""
     first, second = await world.owner(), await world.owner(4)
