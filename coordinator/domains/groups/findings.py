@@ -12,6 +12,7 @@ from coordinator.domains.groups.membership import PARTS
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
+from coordinator_sdk.protocol.groups import _WITHDRAWN
 from coordinator_sdk.protocol.tickets import _TICKET_WITH_PARTS
 
 if TYPE_CHECKING:
@@ -57,10 +58,12 @@ class PartScan(VanishingScan):
         record = self.view.get(model.group_key(*group))
         if record is None:
             return self._without_participants(group)
-        parts = model.decode_group(record.value).parts
+        parts, shards = model.decode_group(record.value).parts, name.removesuffix(_WITHDRAWN)
+        if shards != name and self.view.get(model.group_key(namespace, shards)) is not None:
+            parts = 0  # The scan of that group checks them.
         before, unowned = self._unowned.get(group, {}), {}
         for number in range(parts):
-            if self.view.get(PARTS.holder_key(namespace, f"{name}/{number}")) is None:
+            if self.view.get(PARTS.holder_key(namespace, f"{shards}/{number}")) is None:
                 unowned[number] = before.get(number, self.now_ms)
             if number % PARTS_PER_UNIT == PARTS_PER_UNIT - 1:
                 yield
@@ -76,10 +79,12 @@ class PartScan(VanishingScan):
         since_ms = min(unowned.values())
         named = ", ".join(map(str, late[:NAMED_MAX])) + (", ..." if late[NAMED_MAX:] else "")
         found = (
-            f"In group {name!r}{in_namespace(namespace)}, {len(late):,} of {parts:,} parts have "
+            f"In group {shards!r}{in_namespace(namespace)}, {len(late):,} of {parts:,} parts have "
             f"had no owner for up to {span(self.now_ms - since_ms)}: {named}"
         )
         advice = "Look in the participants' logs for a function that fails or a loop that hangs"
+        if shards != name:
+            advice = "Return an instance to service; all are draining, in maintenance or critical"
         return [self._finding(UNOWNED, group, since_ms, found, advice)]
 
     def _ttl_ms(self, group: Name) -> int:

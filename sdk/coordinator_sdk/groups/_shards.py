@@ -33,8 +33,9 @@ from ..errors import (
 )
 from ..locks import Lock
 from ..protocol._owners import SHARDS
-from ..protocol.groups import part_owner
-from ..protocol.services import CRITICAL
+from ..protocol.groups import _WITHDRAWN, part_owner
+from ..protocol.services import CRITICAL, DRAINING, MAINTENANCE
+from ..protocol.tickets import _SDK_TICKET
 from ._shares import WITHDRAWN, ShareMember
 
 if TYPE_CHECKING:
@@ -85,6 +86,16 @@ class _ShardMember(ShareMember):
         return self._instances.are_all((*WITHDRAWN, CRITICAL))
 
 
+class _WithdrawnMember(ShareMember):
+    """Stands for a process that gets no traffic, so that the cluster still knows of its shards."""
+
+    _ticket_prefix = _SDK_TICKET
+
+    def _must_hand_over(self) -> bool:
+        # A host that is being drained must hold nothing.
+        return not self._instances.are_all((DRAINING, MAINTENANCE, CRITICAL))
+
+
 class ShardWorker:
     """Takes part in a group, and runs a function for each part that its rank is assigned."""
 
@@ -93,6 +104,7 @@ class ShardWorker:
         self._link = groups._link
         self._change = asyncio.Event()
         self._member = _ShardMember(groups, name, parts, ttl, self._change.set)
+        self._withdrawn = _WithdrawnMember(groups, name + _WITHDRAWN, parts, ttl, self._change.set)
         self._assigned: dict[int, asyncio.Task[None]] = {}
         self._running: set[asyncio.Task[None]] = set()
         """The tasks of all parts, including those that are stopping."""
@@ -112,6 +124,7 @@ class ShardWorker:
             log_crash(following)
             self._assign(frozenset())
             await self._member.leave()
+            await self._withdrawn.leave()
             if self._running:
                 await asyncio.wait(self._running)
         finally:
@@ -129,6 +142,7 @@ class ShardWorker:
             self._assign(member.assigned)  # Joining again may take as long as an outage.
             try:
                 await member.settle()
+                await self._withdrawn.settle()
             except ClientClosed:
                 return
             except CoordinatorError as error:

@@ -52,6 +52,10 @@ def check_parts(parts: int) -> None:
         )
 
 
+_WITHDRAWN = "/withdrawn"
+"""Follows the name of some shards, to name the group of their processes that get no traffic."""
+
+
 def part_owner(owner: str, serial: int | str = "") -> str:
     """Return the owner name for the locks on a participant's parts, by which a removal finds them.
 

@@ -54,6 +54,17 @@ async def test_parts_are_named_after_a_ttl_without_an_owner(member: Monitored) -
     assert await member.found() == []
 
 
+async def test_parts_are_named_if_all_their_processes_are_withdrawn(member: Monitored) -> None:
+    sessions = [await join(member, f"{name}/withdrawn", 2, range(0)) for name in ("rooms", "fine")]
+    sessions.append(await join(member, "fine", 2, range(2)))
+    await member.wait(TTL - 10)
+    await member.call(LeaseKeepAlive(sessions))
+    await member.wait(TTL - 5)
+    [finding] = await member.findings()
+    assert finding.found.startswith("In group 'rooms'")
+    assert finding.found.endswith(": 0, 1")
+
+
 async def test_only_the_crash_of_the_last_owner_is_reported(member: Monitored) -> None:
     await join(member, "crashed", 1, range(1))
     await join(member, "without parts", 0, range(0))

@@ -64,6 +64,18 @@ async def test_an_instance_without_traffic_owns_no_parts(
         await sizes(owners, *expected)
 
 
+async def test_the_cluster_knows_the_shards_of_an_instance_in_maintenance(world: World) -> None:
+    async def has_only(name: str) -> bool:
+        groups = await world.client.groups.list(world.name)
+        return [(each.name, each.parts) for each in groups] == [(name, 4)]
+
+    owner = await world.owner(4)
+    await owner.registration.maintenance("repair")
+    await poll(lambda: has_only(f"{world.name}/withdrawn"), interval=0.01)
+    await owner.registration.passing()
+    await poll(lambda: has_only(world.name), interval=0.01)
+
+
 async def test_a_removed_instance_owns_no_parts(world: World) -> None:
     owners = first, _ = [await world.owner(4), await world.owner(4)]
     await sizes(owners, 2, 2)
