@@ -21,6 +21,7 @@ from coordinator_sdk.protocol.cluster import (
     MemberStanding,
 )
 from coordinator_sdk.protocol.kv import Range
+from coordinator_sdk.protocol.services import ServiceOwner
 
 if TYPE_CHECKING:
     from coordinator.api.dispatch import Dispatcher
@@ -192,6 +193,6 @@ def _counts(dispatcher: Dispatcher) -> tuple[int, int]:
         count = served.get(str(kind.__struct_config__.tag), 0)
         if isinstance(operation, Change):
             writes += count
-        elif isinstance(operation, Query) or kind is Range:
+        elif isinstance(operation, Query) or kind in (Range, ServiceOwner):
             reads += count - dispatcher.dashboard_served[kind]
     return reads, writes

@@ -16,6 +16,7 @@ from coordinator.agent.cluster import Cluster
 from coordinator.agent.waiting import Waiters
 from coordinator.cli import serve
 from coordinator.cli.server.agent import settings_of
+from coordinator_sdk.protocol._owners import entries_of
 from coordinator_sdk.testing import free_port
 from tests.agent.process import AgentProcess, answer, send
 from tests.support.waiting import block_until, poll
@@ -318,3 +319,11 @@ async def test_cas_takes_the_index_of_a_key_or_its_revision(agent, client):
     assert put((await client.kv.get("swapped")).mod_revision)
     assert agent.http.delete(f"kv/swapped?cas={agent.index('kv/swapped')}").json()
     assert await client.kv.get("swapped") is None
+
+
+@pytest.mark.slow
+async def test_announced_parts_are_left_out_of_meta(agent, client):
+    metadata = {"shards:count": "4"} | entries_of("shards:rooms", 5000, 1)
+    async with client.services.register("sharded", address="10.0.0.1", metadata=metadata):
+        (entry,) = agent.get("health/service/sharded?consistent")
+    assert entry["Service"]["Meta"] == {"shards:count": "4"}

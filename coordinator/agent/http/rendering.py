@@ -16,6 +16,7 @@ from coordinator.agent.instances import (
     warning_weight_of,
 )
 from coordinator.agent.registry import OWN_REASON
+from coordinator_sdk.protocol._owners import is_announcement
 from coordinator_sdk.protocol.services import CRITICAL, PASSING
 
 if TYPE_CHECKING:
@@ -103,7 +104,11 @@ class Renderer:
             "Address": instance.address,
             "Port": instance.port,
             **_tagged(tagged_addresses_of(instance)),
-            "Meta": {k: v for k, v in metadata.items() if not k.startswith(RESERVED_META)},
+            "Meta": {
+                key: value
+                for key, value in metadata.items()
+                if not (key.startswith(RESERVED_META) or is_announcement(key, value))
+            },
             "Weights": {"Passing": instance.weight, "Warning": warning_weight_of(instance)},
             "EnableTagOverride": False,
             **_indexes(instance.revision),

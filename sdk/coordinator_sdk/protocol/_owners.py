@@ -7,6 +7,7 @@ blocks of `_BLOCK` parts have the entries ``1+shards:NAME`` and ``2+shards:NAME`
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 from zlib import crc32
 
@@ -32,6 +33,13 @@ def entries_of(claim: str, parts: int, bitmap: int) -> dict[str, str]:
         _entry(claim, block): f"{parts}:{(bitmap >> first) % (1 << _BLOCK):x}"
         for block, first in enumerate(range(0, parts, _BLOCK))
     }
+
+
+def is_announcement(key: str, value: str) -> bool:
+    """Return whether an entry of an instance's metadata is one of `entries_of`."""
+    return (
+        re.fullmatch(rf"(\d\+)?({SHARDS}|{LEADER}).+=\d+:[0-9a-f]+", f"{key}={value}") is not None
+    )
 
 
 def _entry(claim: str, block: int) -> str:

@@ -38,6 +38,15 @@ async def test_writes_are_timed_and_server_errors_counted() -> None:
             assert (await client.cluster.status()).errors == 2
 
 
+@pytest.mark.medium
+async def test_a_lookup_of_an_owner_counts_as_a_read() -> None:
+    with embedded() as server:
+        async with Client(server.url) as client, httpx.AsyncClient() as http:
+            before = (await client.cluster.status()).reads
+            await http.get(f"{server.url}/v1/services/rooms/owner?leader=plan")
+            assert (await client.cluster.status()).reads == before + 1
+
+
 def test_a_joining_or_restarting_member_causes_no_jump() -> None:
     """The cluster's total rises only by what the members served between two readings."""
     reads: dict[int, int] = {1: 10}
