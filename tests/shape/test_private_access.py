@@ -101,7 +101,7 @@ INTERFACE = [
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
         "protocol._cron protocol._filters protocol._topic_names _read_by_record "
         "config._document_type config._unknown_fields web._run_channel "
-        "protocol._owners _TICKET_WITH_PARTS "
+        "protocol._owners _TICKET_WITH_PARTS _WITHDRAWN "
         "_FAILED _refusal_reason _SDK_TICKET _SESSION_ENDED _TICKET_AFTER_FAILURE _with_source",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),

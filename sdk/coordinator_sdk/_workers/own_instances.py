@@ -110,7 +110,7 @@ class OwnInstances:
             raise InvalidRequest(UNDER_PARENT)
 
     def add_port(self, source: object, port: str) -> None:
-        """Record where an instance is called, and stop serving what another process serves there."""
+        """Record an instance's port, and stop serving what another process serves there."""
         self._ports[source] = port
         for name, claim in list(self.claims.items()):
             try:

@@ -37,9 +37,8 @@ def entries_of(claim: str, parts: int, bitmap: int) -> dict[str, str]:
 
 def is_announcement(key: str, value: str) -> bool:
     """Return whether an entry of an instance's metadata is one of `entries_of`."""
-    return (
-        re.fullmatch(rf"(\d\+)?({SHARDS}|{LEADER}).+=\d+:[0-9a-f]+", f"{key}={value}") is not None
-    )
+    is_claim = re.match(rf"(\d\+)?({SHARDS}|{LEADER})", key)
+    return bool(is_claim and re.fullmatch(r"\d+:[0-9a-f]+", value))
 
 
 def _entry(claim: str, block: int) -> str:
