@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 from .._base.arguments import Duration, check_timeout
 from .._connection.calls import note_failure
 from .._connection.losses import LossEvent
-from .._grants.grants import FREE, HELD, Grant
+from .._grants.grants import Grant
+from .._grants.ticket import FREE, HELD
 from .._parts.callback_stream import CallbackStream
 from .._parts.release_retry import release_in_background
 from .._parts.reopening import Reopener

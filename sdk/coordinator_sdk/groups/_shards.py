@@ -19,8 +19,8 @@ from .._connection.calls import log_crash
 from .._connection.losses import is_handled
 from .._grants.campaigns import RESTART_SECONDS, RESTART_SECONDS_MAX, Campaign, ask_thread_to_stop
 from .._grants.cancel_on_loss import Body
-from .._grants.grants import HELD
 from .._grants.serving import Serving
+from .._grants.ticket import HELD
 from .._parts.backoff import doubling
 from .._workers.worker import Worker
 from ..errors import (

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Self
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, note_failure
 from .._connection.losses import LossEvent, is_handled
-from .._grants.grants import may_ask_again
+from .._grants.ticket import may_ask_again
 from .._parts.callback_stream import wait_for_item
 from .._workers.own_instances import HOST_DRAINING, OwnInstances
 from ..errors import CoordinatorError, NotHeld

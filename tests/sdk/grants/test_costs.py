@@ -34,7 +34,7 @@ async def test_a_grant_takes_two_requests_with_or_without_waiting(tmp_path: Path
                     await holder.release()
                     await (await waiting).release()
                 costs = {
-                    "requests": calls.count("Grant._make_release")
+                    "requests": calls.count("Ticket._make_release")
                     + calls.count("TicketStream.request"),
                     "batches": calls.count("Conversation.take"),
                     "frames": calls.count("WebSocket.send"),
