@@ -182,14 +182,12 @@ class Gate:
         workers.slots.add(slot)  # A shutdown cancels it after a grace period of its own.
 
         def on_timer() -> None:
-            nonlocal timer
-            if workers.is_draining:
-                timer = loop.call_later(POLL_SECONDS, on_timer)
+            if workers.is_draining and not (slot.is_free or slot.is_cancelled):
+                loop.call_later(POLL_SECONDS, on_timer)
             else:
                 slot.cancel()
 
-        timer = loop.call_later(workers.grace, on_timer)
-        self.when_idle(lambda: timer.cancel())
+        self.when_idle(loop.call_later(workers.grace, on_timer).cancel)
         self.when_idle(slot.end)
 
     def _cancel_overdue(self) -> None:
