@@ -104,6 +104,7 @@ async def test_a_sample_of_the_table(url: str, tmp_path: Path) -> None:
         Cell("coordctl", "message", "SIGTERM", "child"),
         Cell("thread", "leader", "SIGTERM", "child"),
         Cell("async", "message", "Ctrl-C", "child"),
+        Cell("async", "message", "SIGTERM", "child"),
         Cell("async", "schedule", "close", "child"),
         Cell("sync", "schedule", "close", "child"),
         Cell("async", "part", "SIGTERM", "child"),
