@@ -17,6 +17,10 @@ function goesOn(lock) {
   return lock.held && !(isAsked("return") || lock.signal.aborted || lock.handOverSignal.aborted);
 }
 
+// It starts before the lock is requested, because loading it would make its first step a slow one.
+const thread = isMainThread && work === "pool" && new Worker(import.meta.filename, { workerData: [url, folder] });
+if (thread) await once(thread, "message");
+
 const works = {
   async inline(lock) {
     for (let began = time(); goesOn(lock); began = time()) {
@@ -25,7 +29,6 @@ const works = {
     }
   },
   async pool(lock) {
-    const thread = new Worker(import.meta.filename, { workerData: [url, folder] });
     while (goesOn(lock)) {
       thread.postMessage("step");
       await once(thread, "message");
@@ -57,4 +60,5 @@ if (isMainThread) {
     }
     parentPort.postMessage("done");
   });
+  parentPort.postMessage("ready");
 }
