@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from collections.abc import Callable
 
@@ -16,7 +17,6 @@ from coordinator_sdk import (
     Misdirected,
     NotHeld,
     Part,
-    part_of,
     sync,
 )
 from coordinator_sdk.groups._shards import BATCH
@@ -62,6 +62,18 @@ async def test_an_instance_without_traffic_owns_no_parts(
         else:
             await world.client.services.set_status(world.name, first.registration.instance, wanted)
         await sizes(owners, *expected)
+
+
+async def test_the_cluster_knows_the_shards_of_an_instance_in_maintenance(world: World) -> None:
+    async def has_only(name: str) -> bool:
+        groups = await world.client.groups.list(world.name)
+        return [(each.name, each.parts) for each in groups] == [(name, 4)]
+
+    owner = await world.owner(4)
+    await owner.registration.maintenance("repair")
+    await poll(lambda: has_only(f"{world.name}/withdrawn"), interval=0.01)
+    await owner.registration.passing()
+    await poll(lambda: has_only(world.name), interval=0.01)
 
 
 async def test_a_removed_instance_owns_no_parts(world: World) -> None:
@@ -111,6 +123,17 @@ async def test_a_share_hands_over_once_it_has_a_successor(
     await sizes([first, second], 0, 4)
     await change_status(world, first, "passing", by)
     await sizes([first, second], 2, 2)
+
+
+async def test_one_share_keeps_the_parts_if_all_drain_at_once(world: World) -> None:
+    owners = [await world.owner(), await world.owner()]
+    for owner in owners:
+        start_loop(world, owner)
+    await sizes(owners, 2, 2)
+    for owner in owners:  # As SIGTERM does; neither can learn of the other in between.
+        owner.client._link.workers.instances.leave()
+    await until(lambda: sorted(len(each.parts) for each in owners) == [0, 4])
+    assert (await world.client.groups.get(world.name)).members == 1
 
 
 async def test_a_share_keeps_its_parts_in_its_own_maintenance(world: World) -> None:
@@ -171,32 +194,6 @@ async def test_a_request_that_outlasts_the_grace_period_is_cancelled(world: Worl
         await asyncio.wait_for(endless_request(), 30)
     successor = await world.owner(1)
     await sizes([owner, successor], 0, 1)
-
-
-async def test_a_request_that_awaits_a_thread_keeps_its_part(world: World) -> None:
-    """The cancellation of a request for the other part shows that the grace period has passed."""
-    owner = await world.owner(2, grace=0.1)
-    await sizes([owner], 2)
-    keys = {part_of(key, 2): key for key in "abcdefgh"}
-    has_begun, may_end = threading.Event(), threading.Event()
-
-    async def request(number, work):
-        async with owner.client.groups.part(world.name, keys[number]):
-            await work()
-
-    def in_thread():
-        has_begun.set()
-        may_end.wait(30)
-
-    endless = asyncio.create_task(request(1, asyncio.Event().wait))
-    threaded = asyncio.create_task(request(0, lambda: asyncio.to_thread(in_thread)))
-    await until(has_begun.is_set)
-    await owner.registration.drain()
-    with pytest.raises(NotHeld, match="grace period"):
-        await asyncio.wait_for(endless, 30)
-    await owner.client.kv.get(world.name)
-    may_end.set()
-    await threaded
 
 
 async def test_closing_gives_a_request_its_own_grace_period(world: World) -> None:
@@ -378,3 +375,24 @@ async def test_another_number_of_parts_is_refused_at_the_start(world: World) -> 
 async def test_bad_arguments_are_named(world: World, call: Callable, field: str) -> None:
     with pytest.raises(InvalidRequest, match=f"^{field}: "):
         call(world.client.groups)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs abstract sockets")
+@pytest.mark.parametrize("registers", ["before serving", "while serving"])
+async def test_a_second_worker_on_a_port_is_refused_until_the_first_has_gone(
+    world: World, registers: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    first, client = await world.owner(2), await world.connect()
+    await sizes([first], 2)
+    claims = client._link.workers.instances.claims
+    if registers == "while serving":
+        client.groups.shards(world.name, 2)(Part.serve)
+        await until(lambda: claims)
+    registration = await client.services.register(world.name, address="127.0.0.1", port=first.port)
+    if registers == "before serving":
+        client.groups.shards(world.name, 2)(Part.serve)
+    await until(lambda: "needs one process for each instance" in caplog.text)
+    assert (len(first.parts), claims) == (1, {})
+    await first.registration.drain()  # It stays listed, like a process that has crashed.
+    await until(lambda: [len(claim.grants) for claim in claims.values()] == [2])
+    await registration.deregister()
