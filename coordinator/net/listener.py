@@ -136,10 +136,14 @@ class Listener:
         self._loop.remove_reader(self._listening)
         self._listening.close()
         for pending in list(self._pending):
-            pending.end()
+            # The loop may have given a plain one to its protocol, which would never learn its end.
+            if self.credentials is not None or pending in self._queue:
+                pending.end()
 
     async def wait_closed(self) -> None:
-        """Return at once: nothing is left to wait for."""
+        """Wait the few turns until the connections that `close` has spared are made."""
+        for pending in list(self._pending):
+            await pending.wait()
 
     def _accept(self) -> None:
         if self._queue and len(self._pending) + _ACCEPTED_AT_ONCE > self._pending_max:
@@ -292,6 +296,11 @@ class _PendingConnection:
         credentials = self._listener.credentials
         opening = self._shake_hands(credentials, seconds) if credentials else self._open_plainly()
         self._task = self._loop.create_task(opening)
+
+    async def wait(self) -> None:
+        """Wait for the end of a handshake that has started."""
+        if self._task:
+            await asyncio.wait([self._task])
 
     async def _open_plainly(self) -> None:
         try:

@@ -207,6 +207,8 @@ class Server(uvicorn.Server):
         serving.node.cluster.statuses.is_stopping = True
         for server in self.servers:
             server.close()
+        for server in self.servers:
+            await server.wait_closed()
         await drain(serving.node, serving.websockets)
         for web_socket in list(serving.websockets):
             web_socket.shutdown()

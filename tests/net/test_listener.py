@@ -25,8 +25,12 @@ REQUEST = b"GET /readyz HTTP/1.1\r\n"
 class Port:
     """Sends first messages before the listener's loop runs again, and records what is served."""
 
-    def __init__(self, bound: socket.socket, stack: contextlib.ExitStack) -> None:
+    def __init__(self, bound: socket.socket, stack: contextlib.ExitStack, **options: Any) -> None:
+        self.listener = Listener(bound, None, self.make, handshake_s=HANGING_SECONDS, **options)
+        stack.callback(self.listener.close)
+        self.transports: list[asyncio.Transport] = []
         self.received: list[bytes] = []
+        self.losses: list[Exception | None] = []
         self.made = 0
         self._address = bound.getsockname()
         self._stack = stack
@@ -39,8 +43,12 @@ class Port:
     def make(self) -> Any:
         self.made += 1
         protocol = Mock(spec=asyncio.Protocol, data_received=self.received.append)
-        protocol.connection_made = lambda transport: self._stack.callback(transport.abort)
+        protocol.connection_made, protocol.connection_lost = self._keep, self.losses.append
         return protocol
+
+    def _keep(self, transport: asyncio.Transport) -> None:
+        self.transports.append(transport)
+        self._stack.callback(transport.abort)
 
 
 @contextlib.asynccontextmanager
@@ -48,11 +56,7 @@ async def plain_port(**options: Any) -> AsyncIterator[Port]:
     with contextlib.ExitStack() as stack:
         bound = socket.create_server(("127.0.0.1", 0))
         bound.setblocking(False)
-        port = Port(bound, stack)
-        stack.callback(
-            Listener(bound, None, port.make, handshake_s=HANGING_SECONDS, **options).close
-        )
-        yield port
+        yield Port(bound, stack, **options)
     await asyncio.sleep(0)
 
 
@@ -98,5 +102,26 @@ def test_a_full_queue_evicts_nobody(run) -> None:
             for data in [UPGRADE, UPGRADE, UPGRADE, REQUEST] * 3:
                 port.send(data)
             await until(lambda: len(port.received) == 12)
+
+    run(scene())
+
+
+@pytest.mark.parametrize("data", [UPGRADE, REQUEST], ids=["websocket", "request"])
+def test_closing_in_any_turn_leaves_no_connection_half_made(run, data: bytes) -> None:
+    """A stopping server would wait in vain for such a connection to end."""
+
+    async def scene() -> None:
+        for turns in range(8):
+            async with plain_port() as port:
+                for _ in range(3):
+                    port.send(data)
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                port.listener.close()
+                await port.listener.wait_closed()
+                made = port.made
+                await asyncio.sleep(0)
+                assert [each.is_closing() for each in port.transports] == [False] * made
+            assert len(port.losses) == made
 
     run(scene())
