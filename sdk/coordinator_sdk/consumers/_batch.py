@@ -85,8 +85,9 @@ class ReceivedBatch:
             message.is_begun = True
             message.expires_at = moment + self.ack_within
             message.report_at = moment + UNREPORTED_SECONDS
-            # A crash on the last try should count, and the cluster must not take the message back.
-            if message.is_last_try or message.report_at >= self.start_by:
+            # A crash should count on the last try, and whenever it costs another message a try.
+            must_count = message.is_last_try or self.consumer._has_other_work()
+            if must_count or message.report_at >= self.start_by:  # Or the cluster takes it back.
                 self._request()
         if self.consumer._time_limit is not None:
             message.limit_at = moment + self.consumer._time_limit
