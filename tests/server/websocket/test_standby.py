@@ -74,7 +74,7 @@ async def test_a_standby_serves_no_request(tmp_path: Path):
 
 
 async def test_a_standby_needs_a_login_and_ends_with_its_user(tmp_path: Path):
-    async with guarded(tmp_path, limits=few(ping_s=0.1)) as auth_server, AsyncExitStack() as stack:
+    async with guarded(tmp_path, limits=few(ping_s=1.0)) as auth_server, AsyncExitStack() as stack:
         await auth_server.add_user("app")
         assert (await ask_for_standby(stack, auth_server.member))[1].code == "unauthenticated"
         socket, answer = await ask_for_standby(stack, auth_server.member, "app")
