@@ -21,7 +21,7 @@ from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
 from coordinator.api.route import Route, WaitingRoute
 from coordinator.api.session_quota import admit_record
 from coordinator.state.grants.grant_records import decode_sole_holder, decode_ticket
-from coordinator.state.grants.planned_handover import timer_key
+from coordinator.state.grants.planned_handover import timer_keys
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
 from coordinator_sdk import errors
@@ -375,10 +375,10 @@ def _read_ticket(connection: Connection, queue: GrantQueue, request: Any) -> Tic
     is_asked = state.state == GRANTED and state.reason
     if is_asked and (held := view.get(queue.holder_key(namespace, name))):
         for each in (name, *decode_sole_holder(held.value).also):
-            key = timer_key(queue.domain, namespace, each, state.token)
-            if timer := node.machine.timers.records.get(key):
-                hand_over = timer.duration_ms, timer.generation
-                return TicketReport(state.ticket, GRANTED, state.token, 0, state.reason, *hand_over)
+            for key in timer_keys(queue.domain, namespace, each, state.token):
+                if timer := node.machine.timers.records.get(key):
+                    hand_over = state.reason, timer.duration_ms, timer.generation
+                    return TicketReport(state.ticket, GRANTED, state.token, 0, *hand_over)
     return state
 
 

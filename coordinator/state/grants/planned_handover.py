@@ -10,6 +10,7 @@ nobody waits any more.
 =====================================  =====================================================
 ``(ns, domain, holder, name)``          says why, while the holder is asked to leave
 ``(ns, domain, leave, name, token)``    the key of the grant's timer; it has no record
+``(..., leave, name, token, 1)``        the same, once a late successor has postponed it
 =====================================  =====================================================
 """
 
@@ -67,9 +68,10 @@ def _is_late(txn: DomainTxn, held: KeyValue, successor: KeyValue) -> bool:
     return txn.meta.clock_ms - decode_waiter(successor.value).since_ms < NOTICE_MS
 
 
-def timer_key(domain: str, namespace: str, name: str, token: int) -> bytes:
-    """Return the key of the timer that replaces a holder."""
-    return systemkey.pack(namespace, domain, "leave", name, token)
+def timer_keys(domain: str, namespace: str, name: str, token: int) -> tuple[bytes, bytes]:
+    """Return the key of the timer that replaces a holder, and its key once it is postponed."""
+    parts = namespace, domain, "leave", name, token
+    return systemkey.pack(*parts), systemkey.pack(*parts, 1)
 
 
 class HandOver:
@@ -103,23 +105,28 @@ class HandOver:
         self._mark_holder(txn, held, request.reason or "hand-over")
         token = held.create_revision
         for other in _handed_over_with(txn, held):
-            txn.cancel_timer(self._timer_key(namespace, other, token))
-        txn.set_timer(self._timer_key(namespace, name, token), request.within_ms)
+            for key in self._timer_keys(namespace, other, token):
+                txn.cancel_timer(key)
+        deadline, postponed = self._timer_keys(namespace, name, token)
+        txn.cancel_timer(postponed)
+        txn.set_timer(deadline, request.within_ms)
         waiter = decode_waiter(successor.value)
         return HandOverResult(txn.revision, token, waiter.owner, waiter.host)
 
     def on_timer(self, txn: DomainTxn, key: bytes) -> None:
         """Replace a holder that has not left in time; pass other timers on to the queue."""
-        namespace, _, kind, name, *token = systemkey.unpack(key)
+        namespace, _, kind, name, *rest = systemkey.unpack(key)
         if kind == "leave":
-            self._replace(txn, str(namespace), str(name), int(token[0]))
+            self._replace(txn, str(namespace), str(name), int(rest[0]), bool(rest[1:]))
         else:
             self._queue.on_timer(txn, key)
 
-    def _timer_key(self, namespace: str, name: str, token: int) -> bytes:
-        return timer_key(self._queue.domain, namespace, name, token)
+    def _timer_keys(self, namespace: str, name: str, token: int) -> tuple[bytes, bytes]:
+        return timer_keys(self._queue.domain, namespace, name, token)
 
-    def _replace(self, txn: DomainTxn, namespace: str, name: str, token: int) -> None:
+    def _replace(
+        self, txn: DomainTxn, namespace: str, name: str, token: int, is_postponed: bool
+    ) -> None:
         """Grant the successor, if the holder with that token is still there."""
         held = txn.get(self._queue.holder_key(namespace, name))
         if held is None or held.create_revision != token:
@@ -133,8 +140,10 @@ class HandOver:
         ]
         if not successors:
             self._mark_holder(txn, held, "")
-        elif all(_is_late(txn, held, each) for each in successors):
-            txn.set_timer(self._timer_key(namespace, name, token), NOTICE_MS)
+        elif not is_postponed and all(_is_late(txn, held, each) for each in successors):
+            # Only once, because waiters with short timeouts are always late.
+            _, postponed = self._timer_keys(namespace, name, token)
+            txn.set_timer(postponed, NOTICE_MS)
         else:
             reason = decode_sole_holder(held.value).asked_to_leave
             self._queue.revoke_grant(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")

@@ -136,6 +136,24 @@ def test_a_successor_that_arrives_at_the_deadline_postpones_it(format, holder):
     assert tickets(machine) == ["t5"]
 
 
+@pytest.mark.parametrize("is_asked_again", [False, True])
+def test_a_deadline_is_postponed_once_for_each_request(is_asked_again):
+    """Waiters with short timeouts keep arriving, and a new request replaces the postponed time."""
+    machine = FakeMachine(DOMAIN, sessions=4)
+    for session in (1, 2):
+        acquire(machine, session, f"t{session}")
+    hand_over(machine)
+    for session in (3, 4):
+        assert tickets(machine)[0] == "t1"
+        if is_asked_again:
+            hand_over(machine)
+        machine.clock_ms += NOTICE_MS
+        machine.apply(LockCancel(NS, NAME, f"t{session - 1}"))
+        acquire(machine, session, f"t{session}")
+        machine.run_timer(leave_timer(machine))
+    assert tickets(machine) == (["t1", "t4"] if is_asked_again else ["t4"])
+
+
 def test_a_hand_over_needs_holder_successor_and_token(machine):
     """Without a holder, a successor or the right token, nothing changes."""
     before = machine.published
@@ -231,6 +249,7 @@ class HandedOver(Queue):
             elif kind == "waiter":
                 ticket = decode_waiter(self.machine.live[key].value).ticket
                 self.queue = [entry for entry in self.queue if entry[2] != ticket]
+            self.machine.clock_ms += NOTICE_MS  # No waiter is late enough to postpone a hand-over.
             self.machine.run_timer(key)
 
     def nothing_is_left_behind(self) -> None:
