@@ -27,7 +27,7 @@ from coordinator_sdk import (
     WouldDeadlock,
     sync,
 )
-from coordinator_sdk._grants import time_limit
+from coordinator_sdk._grants import steps, time_limit
 from tests.sdk.server import FakeServer
 from tests.support.call_counts import counted_calls
 from tests.support.member import running
@@ -52,6 +52,12 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 
 @pytest.fixture
+def short_margin(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Wait only briefly for a stuck holder; a short TTL could expire on a busy machine."""
+    monkeypatch.setattr(steps, "margin", lambda _: SHORT)
+
+
+@pytest.fixture
 async def url(tmp_path: Path) -> AsyncIterator[str]:
     """The address of a real member."""
     async with running(tmp_path, domains=apis()) as member:
@@ -71,6 +77,7 @@ def forms(locks: Any) -> list[tuple[Callable[..., Any], Callable[..., Any]]]:
 
 
 @pytest.mark.medium
+@pytest.mark.usefixtures("short_margin")
 async def test_it_passes_on_while_a_task_ignores_its_cancellation(url: str) -> None:
     async with Client(url) as client:
         for make, rival in forms(client.locks):
@@ -88,6 +95,7 @@ async def test_it_passes_on_while_a_task_ignores_its_cancellation(url: str) -> N
 
 
 @pytest.mark.medium
+@pytest.mark.usefixtures("short_margin")
 async def test_it_passes_on_while_a_thread_is_stuck(url: str) -> None:
     def work() -> None:
         with sync.Client(url) as client, sync.Client(url) as other:
@@ -132,6 +140,22 @@ async def test_it_is_kept_until_the_block_and_its_thread_have_ended(url: str, en
         assert not await rival.try_acquire()
         may_end.set()
         await rival.acquire()
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize("closer", ["the holder", "another task"])
+async def test_it_passes_on_when_its_holder_closes_the_client(url: str, closer: str) -> None:
+    """A holder that has seen the loss need not call `release`."""
+    async with Client(url) as other, Client(url) as client:
+        lock = client.locks.lock("l", time_limit=SHORT, ttl=LONG)
+        await lock.acquire()
+        await lock.lost.wait()
+
+        async def close() -> None:
+            await client.close()
+
+        await (close() if closer == "the holder" else asyncio.create_task(close()))
+        assert await other.locks.lock("l").try_acquire() == (closer == "the holder")
 
 
 @pytest.mark.medium
