@@ -217,7 +217,7 @@ class _TestedNode(Node):
         """Start a campaign now, if there is another voter."""
         booted = self._booted
         if isinstance(booted, Booted) and hasattr(self, "_loop") and self.cluster.has_successor:
-            booted.order.core.campaign()
+            booted.sequencer.core.campaign()
             self._loop.schedule()
 
     async def expire(self, leases: Sequence[int]) -> list[int]:
@@ -249,7 +249,7 @@ class _TestedNode(Node):
             replica.has_work
             or replica.has_committed
             or self._loop.oldest_write is not None
-            or (replica.is_leader and self.machine.index < replica.standing.last_index)
+            or (replica.is_leader and self.machine.index < replica.status.last_index)
         ):
             await asyncio.sleep(PAUSE_SECONDS)
 

@@ -86,7 +86,7 @@ async def test_a_leaderless_member_serves_only_serializable_reads(tmp_path: Path
         answer = await member.request("GET", "/v1/kv/a?serializable=true&raw=true")
         assert (answer.status, answer.body) == (200, b"1")
         cluster.switchboard.heal_all()
-        await until(lambda: member.node.replica.standing.lead != 0)
+        await until(lambda: member.node.replica.status.lead != 0)
         assert (await member.request("PUT", "/v1/kv/a", b"3")).status == 200
         async with member.web_socket():
             assert member.serving.websockets

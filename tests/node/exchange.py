@@ -104,7 +104,7 @@ class Exchange(Replicas):
                 effects = replica.turn()
                 busy = self._carry(member) or busy
                 for append in effects.appends:
-                    replica.order.persisted(append)
+                    replica.sequencer.persisted(append)
                 for message in effects.messages:
                     self._deliver(member, message)
                 while replica.apply():
@@ -166,14 +166,14 @@ class Exchange(Replicas):
 
     def depose(self, successor: int) -> None:
         """Cut the leader off, and let another be elected; the links still seem to be up."""
-        former = self.leader.standing.id
+        former = self.leader.status.id
         self.down = {former}
         for member, replica in self.by_id.items():
             if member not in self.down:
                 core_of(replica).report_death(former)
         core_of(self.by_id[successor]).campaign()
         self.settle()
-        assert self.leader.standing.id == successor
+        assert self.leader.status.id == successor
 
     def heal(self) -> None:
         """Let everybody be reached again, and learn who leads."""

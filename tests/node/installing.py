@@ -205,7 +205,7 @@ class Target:
                 await self.write(append)
                 if append.snapshot is not None:
                     await self.installation.commit(append)
-                self.replica.order.persisted(append)
+                self.replica.sequencer.persisted(append)
             if not effects.appends and not self.replica.has_committed:
                 return
             while self.replica.apply():
@@ -243,7 +243,7 @@ class Target:
             MessageType.MSG_SNAP,
             self.booted.identity.member_id,
             LEADER,
-            term or self.replica.standing.term + 1,
+            term or self.replica.status.term + 1,
             snapshot=Snapshot(b"", SnapshotMetadata(self.machine.conf_state, 2, 1)),
         )
         return encode_message(message)

@@ -8,7 +8,7 @@ from typing import Any
 from coordinator.config import Config
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.membership_changes import Membership
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.raft import Append, Log
 from coordinator.replica.effects import Proposal
 from coordinator.replica.replica import Replica
@@ -58,7 +58,7 @@ class Replicas:
                 )
             log = Log(1, 1, [], committed=1, applied=1)
             core = boot.build_core(Config(), member, machine, log, HardState(1), seed=member)
-            order = RaftOrder(core, incarnation=1)
+            order = RaftSequencer(core, incarnation=1)
             replica = Replica(order, machine, on_events=lambda *_: None)
             replica.set_time(self.now_ms, 0)
             self.by_id[member] = replica
@@ -73,13 +73,13 @@ class Replicas:
             )
         core_of(self.by_id[1]).campaign()
         self.settle()
-        assert self.leader.standing.id == 1
+        assert self.leader.status.id == 1
 
     @property
     def leader(self) -> Replica:
         """The one that leads in the newest term."""
         leaders = [each for each in self.by_id.values() if each.is_leader]
-        return max(leaders, key=lambda each: each.standing.term)
+        return max(leaders, key=lambda each: each.status.term)
 
     def settle(self) -> None:
         """Let turns pass until nothing is left to do."""
@@ -92,13 +92,15 @@ class Replicas:
                 self._writes.setdefault(member, []).extend(effects.appends)
                 if member not in self.hung:
                     for append in self._writes.pop(member):
-                        replica.order.persisted(append)
+                        replica.sequencer.persisted(append)
                 for message in effects.messages:
                     self._deliver(member, message)
                 while replica.apply():
                     pass
                 self.memberships[member].observe()
-                busy = busy or bool(effects.appends or effects.messages) or replica.order.has_work
+                busy = (
+                    busy or bool(effects.appends or effects.messages) or replica.sequencer.has_work
+                )
 
     def _deliver(self, sender: int, message: Any) -> None:
         receiver = self.by_id.get(message.to)
@@ -134,7 +136,7 @@ class Replicas:
     def request(self, body: Any, **who: Any) -> list[Outcome]:
         """Queue a change for the leader's checks; return the list that receives its outcome."""
         outcomes: list[Outcome] = []
-        self.memberships[self.leader.standing.id].admit(Proposal(body, outcomes.append, **who))
+        self.memberships[self.leader.status.id].admit(Proposal(body, outcomes.append, **who))
         return outcomes
 
     def refusal(self, body: Any, **who: Any) -> str:

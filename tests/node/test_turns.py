@@ -60,7 +60,7 @@ class Turning:
 async def test_a_follower_acknowledges_entries_before_it_applies_earlier_ones():
     """The leader waits for the acknowledgement, while nothing waits for a follower to apply."""
     replica = Replicas(3).by_id[2]
-    member, last = Turning(replica), replica.standing.last_index
+    member, last = Turning(replica), replica.status.last_index
     for _ in range(2):
         member.happened.clear()
         core_of(replica).receive(_entries(replica, 1))
@@ -121,7 +121,7 @@ async def test_a_backlog_gets_as_much_time_as_all_other_work(away: int, slices: 
 
 def _entries(follower: Replica, count: int) -> Message:
     """Give the leader's next message: some entries, and that those before them are committed."""
-    term, last = follower.standing.term, follower.standing.last_index
+    term, last = follower.status.term, follower.status.last_index
     data = follower.encode(Proposal(Put(b"key", b"value"), None))
     entries = [Entry(term, last + number, data=data) for number in range(1, count + 1)]
     return Message(MessageType.MSG_APP, 2, 1, term, term, last, entries, last)

@@ -101,7 +101,7 @@ async def test_a_leaderless_member_is_live_but_not_ready(tmp_path: Path) -> None
         name = cluster.follower()
         member = cluster.members[name]
         cluster.cut_off(name)
-        await until(lambda: not member.node.replica.standing.lead)
+        await until(lambda: not member.node.replica.status.lead)
         assert await _status(member, "/health") == 503
         assert await _status(member, "/health?serializable=false") == 503
         assert await _status(member, "/readyz") == 503

@@ -45,13 +45,13 @@ async def test_bad_input_never_reaches_the_log(size: int, tmp_path: Path):
     async with serving(size, tmp_path) as members:
         leader = members[-1]
         assert (await leader.request("PUT", "/v1/kv/good", b"v")).status == 200
-        before = leader.node.replica.standing.last_index
+        before = leader.node.replica.status.last_index
         for member, (method, target, body, field) in product(members, BAD):
             answer = await member.request(method, target, body)
             assert 400 <= answer.status < 500, (target, answer.body)
             assert field in str(answer.error["details"].get("field", "")), answer.body
             assert answer.error["message"]
-        assert leader.node.replica.standing.last_index == before
+        assert leader.node.replica.status.last_index == before
 
 
 @pytest.mark.guarantee("explicit-limits")

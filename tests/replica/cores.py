@@ -1,14 +1,14 @@
 """Access to the Raft internals of a replica."""
 
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.raft import Log, RaftCore
 from coordinator.replica.replica import Replica
 
 
-def order_of(replica: Replica) -> RaftOrder:
+def order_of(replica: Replica) -> RaftSequencer:
     """Return the order of a replica's commands."""
-    assert isinstance(replica.order, RaftOrder)
-    return replica.order
+    assert isinstance(replica.sequencer, RaftSequencer)
+    return replica.sequencer
 
 
 def core_of(replica: Replica) -> RaftCore:
@@ -23,4 +23,4 @@ def log_of(replica: Replica) -> Log:
 
 def forget_leader(replica: Replica) -> None:
     """Make a follower believe that its leader's process has ended."""
-    core_of(replica).report_death(replica.standing.lead)
+    core_of(replica).report_death(replica.status.lead)

@@ -36,7 +36,7 @@ def test_expiry_is_an_entry_with_the_term():
     member.execute(Put(b"a", b"1", lease=5))
     member.advance(1000 + TICK_MS)
     assert [(body.lease, body.term) for body in expiries(member)] == [
-        (5, member.replica.standing.term)
+        (5, member.replica.status.term)
     ]
     assert member.value(b"a") is None
     assert member.machine.keyspace.leases.get(5) is None
@@ -47,9 +47,9 @@ def test_expiry_of_another_term_is_void():
     member = SteppedMember()
     member.grant(5, 60_000)
     granted = granted_at(member.machine.keyspace.leases.get(5))
-    member.execute(LeaseExpire(5, member.replica.standing.term - 1, granted))
+    member.execute(LeaseExpire(5, member.replica.status.term - 1, granted))
     assert member.machine.keyspace.leases.get(5) is not None
-    member.execute(LeaseExpire(5, member.replica.standing.term, granted - 1))
+    member.execute(LeaseExpire(5, member.replica.status.term, granted - 1))
     assert member.machine.keyspace.leases.get(5) is not None
 
 

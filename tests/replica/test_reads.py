@@ -51,7 +51,7 @@ def test_a_read_without_a_leader_waits_and_then_fails():
     member.execute(Put(b"a", b"1"))
     member.stop()
     member.start(campaigns=False)
-    assert member.replica.standing.lead == 0
+    assert member.replica.status.lead == 0
     answers: list[CoordinatorError | None] = []
     member.replica.read(answers.append)
     member.turn()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coordinator.engines.raft.order import READ_RETRY_MS
+from coordinator.engines.raft.sequencer import READ_RETRY_MS
 from coordinator.wire.raft import Message, MessageType
 from coordinator_sdk.errors import NoLeader, Unavailable
 from coordinator_sdk.protocol.kv import Put
@@ -233,5 +233,5 @@ def test_a_round_is_retried_at_a_new_leader():
     core_of(group.by_id[2]).campaign()
     group.settle()
     group.settle()  # The turn after the one that brought the news.
-    assert group.by_id[3].standing.lead == 2
+    assert group.by_id[3].status.lead == 2
     assert answers == [None]

@@ -31,7 +31,7 @@ def code(outcomes: list[Outcome]) -> str:
 
 def cut_off(group: Replicas, count: int, **who: int) -> list[list[Outcome]]:
     """Let the leader propose what reaches nobody."""
-    group.down = {group.leader.standing.id}
+    group.down = {group.leader.status.id}
     return [group.propose(PUT, 1, **who) for _ in range(count)]
 
 
@@ -42,7 +42,7 @@ def elect(group: Replicas, member: int) -> None:
             forget_leader(replica)
     core_of(group.by_id[member]).campaign()
     group.settle()
-    assert group.leader.standing.id == member
+    assert group.leader.status.id == member
 
 
 def test_replaced_proposals_are_rejected():
@@ -57,7 +57,7 @@ def test_replaced_proposals_are_rejected():
     group.tick(2)
     assert [code(outcomes) for outcomes in lost] == [Unavailable.code] * 5
     assert {one.machine.keyspace.revision for one in group.by_id.values()} == {2}
-    assert group.by_id[1].order.pending == 0
+    assert group.by_id[1].sequencer.pending == 0
 
 
 def test_a_successor_commits_the_proposals_it_received():
@@ -68,7 +68,7 @@ def test_a_successor_commits_the_proposals_it_received():
     former.propose(Proposal(PUT, outcomes.append))
     effects = former.turn()
     for append in effects.appends:
-        former.order.persisted(append)
+        former.sequencer.persisted(append)
     for message in effects.messages:
         if message.to == 2:
             core_of(group.by_id[2]).receive(message)
@@ -128,7 +128,7 @@ def test_an_already_applied_index_cannot_be_expected():
     outcomes: list[Outcome] = []
     proposal = Proposal(PUT, outcomes.append)
     index, term = follower.machine.index, follower.machine.term
-    assert not follower.order.expect(proposal, index, term)
+    assert not follower.sequencer.expect(proposal, index, term)
     assert outcomes == []
 
 
@@ -137,11 +137,11 @@ def test_a_proposal_of_a_past_term_fails_early():
     answered without waiting for another entry at that index."""
     group = Replicas(3)
     follower = group.by_id[3]
-    old_term = group.leader.standing.term
+    old_term = group.leader.status.term
     group.down = {1}
     elect(group, 2)
     outcomes: list[Outcome] = []
-    assert follower.order.expect(
+    assert follower.sequencer.expect(
         Proposal(PUT, outcomes.append), follower.machine.index + 5, old_term
     )
     assert code(outcomes) == Unavailable.code
@@ -154,13 +154,13 @@ def test_of_two_proposals_at_one_index_the_applied_entry_decides():
     index, term = follower.machine.index + 1, follower.machine.term
     first: list[Outcome] = []
     second: list[Outcome] = []
-    assert follower.order.expect(Proposal(PUT, first.append), index, term)
-    assert follower.order.expect(Proposal(PUT, second.append), index, term + 1)
+    assert follower.sequencer.expect(Proposal(PUT, first.append), index, term)
+    assert follower.sequencer.expect(Proposal(PUT, second.append), index, term + 1)
     assert first == second == []
     group.execute(PUT)
     assert code(first) == ""
     for successor in (3, 1):
-        group.down = {group.leader.standing.id}
+        group.down = {group.leader.status.id}
         elect(group, successor)
         group.down = set()
         group.tick(2)
@@ -174,13 +174,13 @@ def test_a_new_leader_answers_the_proposals_whose_indexes_it_reuses(monkeypatch)
     forwarded: list[Outcome] = []
     own: list[Outcome] = []
     index, term = follower.machine.index + 2, follower.machine.term
-    assert follower.order.expect(Proposal(PUT, forwarded.append), index, term)
+    assert follower.sequencer.expect(Proposal(PUT, forwarded.append), index, term)
     set_leading = follower.set_leading
 
     def propose_at_once(*, leads):
         set_leading(leads=leads)
         if leads:
-            follower.order.propose([Proposal(PUT, own.append)])
+            follower.sequencer.propose([Proposal(PUT, own.append)])
 
     monkeypatch.setattr(follower, "set_leading", propose_at_once)
     group.down = {1}

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.replica.effects import Proposal
 from coordinator_sdk.errors import NotApplied, error_from_wire
 from coordinator_sdk.protocol.kv import Put
@@ -58,14 +58,14 @@ class GivenUp:
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
         """Check the proposals of all members during the block."""
-        note_before = RaftOrder._track_in_flight
+        note_before = RaftSequencer._track_in_flight
 
-        def note(order: RaftOrder, proposals: list[Proposal], first: int) -> Any:
+        def note(order: RaftSequencer, proposals: list[Proposal], first: int) -> Any:
             self.look(proposals)
             note_before(order, proposals, first)
 
-        RaftOrder._track_in_flight = note  # type: ignore[method-assign, assignment]
+        RaftSequencer._track_in_flight = note  # type: ignore[method-assign, assignment]
         try:
             yield
         finally:
-            RaftOrder._track_in_flight = note_before  # type: ignore[method-assign]
+            RaftSequencer._track_in_flight = note_before  # type: ignore[method-assign]

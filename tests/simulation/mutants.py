@@ -21,10 +21,10 @@ from coordinator.engines.raft.exchange import Peers
 from coordinator.engines.raft.forward import Forwarding
 from coordinator.engines.raft.keepalive import Keepalive
 from coordinator.engines.raft.membership_changes import Membership
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.engines.shared.core.appending import BatchAppender
-from coordinator.engines.shared.core.order import SharedOrder
 from coordinator.engines.shared.core.progress import EndQuery
+from coordinator.engines.shared.core.sequencer import SharedSequencer
 from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.faults.comparison import Comparison
@@ -483,17 +483,17 @@ MUTANTS: dict[str, Mutant] = {
     ),
     "send for ever": Mutant(BatchAppender, "give_up", sharedlog.send_for_ever, profile=DEAF_LOG),
     "read what is here": Mutant(
-        SharedOrder, "ask_read_index", sharedlog.read_what_is_here, profile=SHARED_LOG
+        SharedSequencer, "ask_read_index", sharedlog.read_what_is_here, profile=SHARED_LOG
     ),
     "renew here alone": Mutant(
-        SharedOrder, "renew", sharedlog.renew_here_alone, profile=SHARED_LOG
+        SharedSequencer, "renew", sharedlog.renew_here_alone, profile=SHARED_LOG
     ),
     "keep the place that was read": Mutant(
-        SharedOrder, "_settle", sharedlog.keep_the_place_that_was_read, profile=SHARED_LOG
+        SharedSequencer, "_settle", sharedlog.keep_the_place_that_was_read, profile=SHARED_LOG
     ),
     "answer replies": Mutant(Comparison, "take", liveness.answer_replies, profile=LIVENESS),
     "discard slow reads": Mutant(
-        RaftOrder, "ask_read_index", liveness.discard_slow_reads, profile=LIVENESS
+        RaftSequencer, "ask_read_index", liveness.discard_slow_reads, profile=LIVENESS
     ),
     "serve without applying": Mutant(
         StallDetector, "tick", liveness.serve_without_applying, profile=LIVENESS
@@ -511,10 +511,13 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # Between the core, its callers and the disk.
     "deny at a reused index": Mutant(
-        RaftOrder, "expect", adversarial.deny_at_a_reused_index, profile=ADVERSARIAL
+        RaftSequencer, "expect", adversarial.deny_at_a_reused_index, profile=ADVERSARIAL
     ),
     "overwrite a waiting write": Mutant(
-        RaftOrder, "_track_in_flight", adversarial.overwrite_a_waiting_write, profile=ADVERSARIAL
+        RaftSequencer,
+        "_track_in_flight",
+        adversarial.overwrite_a_waiting_write,
+        profile=ADVERSARIAL,
     ),
     "promote a stopped learner": Mutant(
         Membership, "_leader_refusal", adversarial.promote_a_stopped_learner, profile=ADVERSARIAL
@@ -523,7 +526,7 @@ MUTANTS: dict[str, Mutant] = {
         Membership, "_members_at", adversarial.take_a_link_for_health, profile=ADVERSARIAL
     ),
     "repeat read contexts": Mutant(
-        RaftOrder, "__init__", adversarial.repeat_read_contexts, profile=ADVERSARIAL
+        RaftSequencer, "__init__", adversarial.repeat_read_contexts, profile=ADVERSARIAL
     ),
     "write inline without hard state": Mutant(
         TurnLoop, "_write_now", adversarial.write_inline_without_hard_state, profile=ADVERSARIAL
@@ -535,7 +538,7 @@ MUTANTS: dict[str, Mutant] = {
         TurnLoop, "_written", adversarial.report_an_unfinished_snapshot, profile=ADVERSARIAL
     ),
     "keep voters after a rebuild": Mutant(
-        RaftOrder, "continue_from", adversarial.keep_voters_after_a_rebuild, profile=ADVERSARIAL
+        RaftSequencer, "continue_from", adversarial.keep_voters_after_a_rebuild, profile=ADVERSARIAL
     ),
 }
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.node import node as node_module
 from coordinator.node.peers.outbox import Outbox
 from coordinator.raft import Append, RaftCore
@@ -124,9 +124,9 @@ class Record:
         self, replica: Replica, entry: Entry, chain: bytes, number: int, events: Events
     ) -> None:
         self.consensus.applied(replica, entry)
-        if replica.standing.id not in replica.machine.removed:
+        if replica.status.id not in replica.machine.removed:
             # With the removal of the last older member the others go over to the next format.
-            self._compare_chain(replica.standing.id, entry.index, chain)
+            self._compare_chain(replica.status.id, entry.index, chain)
         if not events:
             return
         last = self.revisions[-1].number if self.revisions else replica.machine.keyspace.origin or 1
@@ -206,7 +206,7 @@ def listening(note: Callable[[str], None]) -> Iterator[None]:
 @contextmanager
 def recording(record: Record) -> Iterator[None]:
     """Record the activity of every replica during the block."""
-    orders: dict[int, RaftOrder] = {}
+    orders: dict[int, RaftSequencer] = {}
 
     def applied(replica: Replica, entry: Entry, what: Applied) -> None:
         record.applied(replica, entry, what)
@@ -229,7 +229,7 @@ def recording(record: Record) -> Iterator[None]:
 
         return in_slices_before(replica, applied_in_slices())
 
-    def begin(order: RaftOrder, core: RaftCore, *, incarnation: int) -> None:
+    def begin(order: RaftSequencer, core: RaftCore, *, incarnation: int) -> None:
         begin_before(order, core, incarnation=incarnation)
         record.consensus.begun(core)
         orders[core.id] = order
@@ -261,12 +261,12 @@ def recording(record: Record) -> Iterator[None]:
             record.counts["elections"] += 1
             record.consensus.elected(replica)
 
-    def persisted(order: RaftOrder, append: Append) -> None:
+    def persisted(order: RaftSequencer, append: Append) -> None:
         persisted_before(order, append)
         record.consensus.stored(order._replica, append)
         if append.snapshot is not None:
             record.counts["installs"] += 1
-            record.note(f"{order.standing.id:x} installs {append.snapshot.metadata.index}")
+            record.note(f"{order.status.id:x} installs {append.snapshot.metadata.index}")
 
     def fault(node: Any, command: Any, error: Exception) -> None:
         record.violate(f"{type(command).__name__} met a mistake in the code: {error!r}")
@@ -275,8 +275,8 @@ def recording(record: Record) -> Iterator[None]:
         (Replica, "_applied", applied),
         (Replica, "set_leading", set_leading),
         (Replica, "turn", turn),
-        (RaftOrder, "persisted", persisted),
-        (RaftOrder, "__init__", begin),
+        (RaftSequencer, "persisted", persisted),
+        (RaftSequencer, "__init__", begin),
         (Outbox, "add", add),
         (node_module.Node, "_report_fault", fault),
         (Replica, "_applied_batch", applied_batch),

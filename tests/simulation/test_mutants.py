@@ -66,7 +66,7 @@ def test_mutation_matches_the_signature_and_is_undone(name: str):
 
 def test_instrumentation_is_removed_afterwards():
     """Everything that the simulation patches in the product exists, and is restored afterwards."""
-    from coordinator.engines.raft.order import RaftOrder
+    from coordinator.engines.raft.sequencer import RaftSequencer
     from coordinator.node import node, persistence
     from coordinator.node.peers.outbox import Outbox
     from coordinator.replica.replica import Replica
@@ -74,7 +74,7 @@ def test_instrumentation_is_removed_afterwards():
     def replaced() -> list[object]:
         of_replica = [Replica._applied, Replica._applied_batch, Replica.set_leading, Replica.turn]
         of_replica.append(Replica._in_slices)
-        of_order = [RaftOrder.persisted, RaftOrder.__init__]
+        of_order = [RaftSequencer.persisted, RaftSequencer.__init__]
         of_node = [node.Node._report_fault, persistence.CUT_CHECK_ENTRIES]
         return [*of_replica, *of_order, Outbox.add, *of_node]
 

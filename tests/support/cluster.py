@@ -148,7 +148,7 @@ async def together(
         nodes = [one.node for one in created]
         await until(
             lambda: all(
-                one.replica.standing.lead and not one.cluster.leader_watch.leaderless_ms
+                one.replica.status.lead and not one.cluster.leader_watch.leaderless_ms
                 for one in nodes
             )
         )

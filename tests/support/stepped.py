@@ -14,7 +14,7 @@ import msgspec
 from coordinator.all_domains import DOMAINS
 from coordinator.config import Config
 from coordinator.engines.raft import boot
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.raft import Append
@@ -125,7 +125,7 @@ class SteppedMember:
             self.config, MEMBER, self.machine, log, contents.hard_state, seed=self.runs
         )
         self.replica = Replica(
-            RaftOrder(core, incarnation=self.runs),
+            RaftSequencer(core, incarnation=self.runs),
             self.machine,
             on_events=lambda revision, events: self.published.append((revision, events)),
         )
@@ -159,7 +159,7 @@ class SteppedMember:
         def written(error: StorageError | None) -> None:
             self._note(error)
             if error is None:
-                self.replica.order.persisted(append)
+                self.replica.sequencer.persisted(append)
 
         self.log.submit(LogBatch(install, append.entries, append.hard_state), written)
 
@@ -167,7 +167,7 @@ class SteppedMember:
         """Run iterations until the member is idle."""
         while True:
             self.turn()
-            if self.failure or not (self.replica.has_committed or self.replica.order.has_work):
+            if self.failure or not (self.replica.has_committed or self.replica.sequencer.has_work):
                 return
             while self.replica.apply():
                 pass

@@ -16,7 +16,7 @@ class LogoutExpiry(PeriodicTask):
 
     def _is_needed(self) -> bool:
         node = self._node
-        return bool(node.machine.auth.logout_expiries) and node.replica.standing.is_leader
+        return bool(node.machine.auth.logout_expiries) and node.replica.status.is_leader
 
     def _run(self) -> None:
         expiries = self._node.machine.auth.logout_expiries

@@ -150,10 +150,10 @@ class V2Api:
         return Reply(200, json_line(Result("get", shown)), self._headers(revision))
 
     def _headers(self, revision: int) -> tuple[Header, ...]:
-        standing = self._member.replica.standing
+        status = self._member.replica.status
         return (
             JSON,
             (b"x-etcd-index", b"%d" % revision),
-            (b"x-raft-index", b"%d" % standing.committed),
-            (b"x-raft-term", b"%d" % standing.term),
+            (b"x-raft-index", b"%d" % status.committed),
+            (b"x-raft-term", b"%d" % status.term),
         )

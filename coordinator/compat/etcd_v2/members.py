@@ -19,7 +19,7 @@ _UNSUPPORTED: Final = {
 
 def answer(member: Node, method: str, path: str) -> Reply:
     """Return the response to a request, given its path without a final slash."""
-    section, leader = f"{path}/".split("/")[2], member.replica.standing.lead
+    section, leader = f"{path}/".split("/")[2], member.replica.status.lead
     if method in ("GET", "HEAD"):
         members = sorted(member.members(), key=lambda each: each.member)
         if path == "/v2/machines":

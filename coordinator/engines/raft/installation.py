@@ -83,7 +83,7 @@ class Installation:
         replica = self._booted.replica
         if message.context == REBUILD:
             return await self._rebuild(snapshot)
-        if not self._booted.order.core.receive_snapshot(message):
+        if not self._booted.sequencer.core.receive_snapshot(message):
             self._schedule()
             await snapshot.installer.abort()
             return False
@@ -95,7 +95,7 @@ class Installation:
 
     async def _rebuild(self, snapshot: ReceivedSnapshot) -> bool:
         """Replace a wrong state by the requested snapshot, keeping the log."""
-        replica, core = self._booted.replica, self._booted.order.core
+        replica, core = self._booted.replica, self._booted.sequencer.core
         deadline = asyncio.get_running_loop().time() + COMMIT_SECONDS
         while replica.is_frozen and core.applicable < snapshot.index:
             if asyncio.get_running_loop().time() >= deadline:

@@ -67,7 +67,7 @@ class Keepalive:
                 not exist.
             ttl_only: Read the remaining time without renewing.
         """
-        if self._replica.standing.is_leader:
+        if self._replica.status.is_leader:
             self._answer_as_leader(leases, done, ttl_only=ttl_only)
         elif len(self._waiting) + len(self._sent) < WAITING_MAX:
             self._waiting.append(_Renewal(leases, ttl_only, done, self._replica.now_ms))
@@ -96,7 +96,7 @@ class Keepalive:
         if error is not None or not replica.is_leader:
             done(error or no_leader())
             return
-        if replica.machine.term == replica.standing.term:
+        if replica.machine.term == replica.status.term:
             clock, now_ms = replica.clock, replica.now_ms
             measure = clock.remaining_ms if ttl_only else clock.renew
             left = [measure(lease, now_ms) for lease in leases]
@@ -110,7 +110,7 @@ class Keepalive:
         """Send the queued requests, if there is a leader."""
         if not (self._waiting or self._sent or self._is_paused):
             return
-        lead = self._replica.standing.lead
+        lead = self._replica.status.lead
         if lead != self._lead:
             self._lead = lead
             self._is_paused = False
@@ -119,7 +119,7 @@ class Keepalive:
             return
         waiting, self._waiting = self._waiting, []
         for renewal in waiting:
-            if self._replica.standing.is_leader:
+            if self._replica.status.is_leader:
                 self._answer_as_leader(renewal.leases, renewal.done, ttl_only=renewal.ttl_only)
                 continue
             renew = Renew(self._next_call, renewal.leases, renewal.ttl_only)
@@ -137,7 +137,7 @@ class Keepalive:
             left = None if isinstance(answer, CoordinatorError) else answer
             self._outbox.renewed(member, Renewed(renew.call, left))
 
-        if self._replica.standing.is_leader:
+        if self._replica.status.is_leader:
             self._answer_as_leader(renew.leases, done, ttl_only=renew.ttl_only)
         else:
             done(no_leader())

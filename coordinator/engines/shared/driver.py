@@ -1,4 +1,4 @@
-"""Performs the I/O with a shared log on behalf of the pure sequencer, `SharedOrder`.
+"""Performs the I/O with a shared log on behalf of the pure sequencer, `SharedSequencer`.
 
 One task follows the log from the position that the sequencer asks for, and restarts when the stream
 breaks. The sequencer's requests run as they come: at most one append and one end query at a time.
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from coordinator.engines.shared.boot import BootedReplica
-    from coordinator.engines.shared.core.order import LogRequest
     from coordinator.engines.shared.core.ports import LoggedBatch
+    from coordinator.engines.shared.core.sequencer import LogRequest
     from coordinator.node.cluster_view import ClusterHost
 
 _log = logging.getLogger("coordinator.node.shared_log")
@@ -68,7 +68,7 @@ class LogDriver:
     """Feeds the log's batches to the sequencer, and runs its requests against the log.
 
     Args:
-        booted: The replica, with its log and order.
+        booted: The replica, with its log and sequencer.
         host: The node.
         on_batches: Called with the batches read from the log.
         on_appending: Called when a new batch is first sent to the log.
@@ -90,7 +90,7 @@ class LogDriver:
     ) -> None:
         self._booted = booted
         self._log = booted.shared_log
-        self._order = booted.order
+        self._sequencer = booted.sequencer
         self._host = host
         self._on_batches = on_batches
         self._on_appending = on_appending
@@ -98,7 +98,7 @@ class LogDriver:
         self._tasks: set[asyncio.Task[None]] = set()
         self._last_batch_name = ""
         self._warnings = ThrottledWarnings()
-        self.end = booted.order.place.position
+        self.end = booted.sequencer.place.position
         self.has_unsafe_standby = False
 
     def start(self) -> None:
@@ -113,7 +113,7 @@ class LogDriver:
 
     def send(self) -> None:
         """Start the requests that the sequencer has ready."""
-        for request in self._order.requests():
+        for request in self._sequencer.requests():
             if isinstance(request, AppendBatch) and request.name != self._last_batch_name:
                 self._last_batch_name = request.name
                 self._on_appending()
@@ -130,19 +130,19 @@ class LogDriver:
                     request.name, request.seen, request.data, request.timeline
                 )
                 self.end = max(self.end, appended.position)
-                self._order.note_durability(appended.timeline, self._log.is_synchronous)
-                self._order.answer(request, appended)
+                self._sequencer.note_durability(appended.timeline, self._log.is_synchronous)
+                self._sequencer.answer(request, appended)
             else:
                 end = await self._log.end()
                 self.end = max(self.end, end)
-                self._order.note_durability(self._log.timeline, self._log.is_synchronous)
-                self._order.note_timeline(self._log.timeline)
-                self._order.answer(request, end)
+                self._sequencer.note_durability(self._log.timeline, self._log.is_synchronous)
+                self._sequencer.note_timeline(self._log.timeline)
+                self._sequencer.answer(request, end)
         except (LogRefused, LogRewound):
             raise
         except LogError as error:
             self._warnings.warn(error)
-            self._order.answer(request, error)
+            self._sequencer.answer(request, error)
         self._host.schedule()
 
     # ------------------------------------------------------------ reading
@@ -155,8 +155,8 @@ class LogDriver:
         self._tasks.add(asyncio.create_task(self._guarded(self._watch_standbys), name="standbys"))
         while True:
             try:
-                async for batches in self._log.follow(self._order.follow_after):
-                    self._order.take(batches)
+                async for batches in self._log.follow(self._sequencer.follow_after):
+                    self._sequencer.take(batches)
                     if batches:
                         self.end = max(self.end, batches[-1].position)
                         self._on_batches(batches)

@@ -11,7 +11,7 @@ from coordinator_sdk.errors import NoLeader
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.engines.shared.core.order import SharedOrder
+    from coordinator.engines.shared.core.sequencer import SharedSequencer
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -23,14 +23,16 @@ class LogWatch(ServingState):
     """Checks on every tick whether the log answers, and counts changes of the replica on duty.
 
     Args:
-        order: Knows when the log last answered.
+        sequencer: Knows when the log last answered.
         system: Display name of the system that keeps the log.
         boottime_ns: A monotonic clock that includes suspended time.
     """
 
-    def __init__(self, order: SharedOrder, system: str, *, boottime_ns: Callable[[], int]) -> None:
+    def __init__(
+        self, sequencer: SharedSequencer, system: str, *, boottime_ns: Callable[[], int]
+    ) -> None:
         super().__init__(boottime_ns)
-        self._order = order
+        self._sequencer = sequencer
         self._system = system
         self._heard_ns = boottime_ns()
         self._began_ms = -1
@@ -38,13 +40,13 @@ class LogWatch(ServingState):
         self._duty_replica = 0
 
     def _has_contact(self) -> bool:
-        return self._order.is_connected
+        return self._sequencer.is_connected
 
     def _silence_cause(self) -> Cause:
         return Cause.NO_LEADER
 
     def _silence_error(self) -> NoLeader:
-        is_shut_out = self._order.liveness.shut_out_ms > self._order.silent_ms
+        is_shut_out = self._sequencer.liveness.shut_out_ms > self._sequencer.silent_ms
         failure = "has accepted no write from" if is_shut_out else "has not responded to"
         return NoLeader(
             f"{self._system}, which stores the log, {failure} this replica for "
@@ -54,15 +56,17 @@ class LogWatch(ServingState):
         )
 
     def _measure_silence(self, now_ms: int) -> int:
-        duty_replica = self._order.place.duty_replica
+        duty_replica = self._sequencer.place.duty_replica
         if duty_replica not in (0, self._duty_replica):
             self._duty_replica = duty_replica
             self.leaders_seen += 1
-            _log.info("replica %016x is on duty in term %d", duty_replica, self._order.place.term)
+            _log.info(
+                "replica %016x is on duty in term %d", duty_replica, self._sequencer.place.term
+            )
         if self._began_ms < 0:
             self._began_ms = now_ms
         # A replica that reads but cannot write, as at a limit of connections, serves no better.
-        silent_ms = max(self._order.silent_ms, self._order.liveness.shut_out_ms)
+        silent_ms = max(self._sequencer.silent_ms, self._sequencer.liveness.shut_out_ms)
         silent_ms = min(silent_ms, now_ms - self._began_ms)
         clock_ns = self._boottime_ns()
         is_silent = silent_ms > SILENT_MS

@@ -24,8 +24,8 @@ import msgspec
 
 from coordinator.config.values import HOUR_MS
 from coordinator.engines.shared import streams
-from coordinator.engines.shared.core.order import trim_until
 from coordinator.engines.shared.core.ports import LogError, LogRefused, LogRewound
+from coordinator.engines.shared.core.sequencer import trim_until
 from coordinator.engines.shared.driver import unusable
 from coordinator.engines.shared.retry import LogRetry
 from coordinator.storage.errors import StorageError
@@ -88,14 +88,14 @@ class SnapshotWriter:
 
     def __init__(self, booted: BootedReplica, host: ClusterHost, comparison: Comparison) -> None:
         self._log = booted.shared_log
-        self._order = order = booted.order
+        self._sequencer = sequencer = booted.sequencer
         self._replica = booted.replica
         self._persistence = host.persistence
         self._comparison = comparison
         self._draw = host.environment.random
         self._on_failure = host.on_failure
         self._task: asyncio.Task[None] | None = None
-        self._saved_index, self._saved_position = order.place.index, order.place.position
+        self._saved_index, self._saved_position = sequencer.place.index, sequencer.place.position
         self._grown_bytes = 0
         self._saved_ms = -PAUSE_MS
         self._due_ms = 0
@@ -114,7 +114,7 @@ class SnapshotWriter:
         replica = self._replica
         if self._task is not None or not replica.is_leader or replica.now_ms < self._due_ms:
             return
-        place = self._order.place
+        place = self._sequencer.place
         is_due = (
             place.index - self._saved_index >= ENTRIES
             or self._grown_bytes >= BYTES
@@ -162,7 +162,7 @@ class SnapshotWriter:
         if current is None or current.name == self._current_name:
             return
         self._set_current(current)
-        position = self._order.place.position
+        position = self._sequencer.place.position
         if self._saved_position < current.position <= position:
             # Sizes are not kept by position, so assume that the log has grown evenly.
             batches = position - self._saved_position
@@ -198,7 +198,7 @@ class SnapshotWriter:
         former = await retry.call(log.snapshot)
         await self._persistence.flush()
         grown_bytes = self._grown_bytes
-        position = self._order.place.position
+        position = self._sequencer.place.position
         name = f"{position:x}-{self._draw.getrandbits(62):x}"
         async with aclosing(self._persistence.read_snapshot()) as chunks:
             stream = self._metered(chunks) if self._is_paced else chunks

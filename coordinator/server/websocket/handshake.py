@@ -105,7 +105,7 @@ def header_of(connection: WebSocketConnection) -> Header:
     return Header(
         node.cluster_id,
         node.member_id,
-        replica.standing.term,
+        replica.status.term,
         machine.keyspace.revision,
         machine.members_version,
         replica.now_ms,

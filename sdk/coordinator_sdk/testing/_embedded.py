@@ -341,7 +341,7 @@ class EmbeddedCoordinator:
         if not self._started.done() or self.is_paused:
             return (0, 0, -1)  # The member follows nobody, and can't be taken for the leader.
         node = self._member.node
-        return node.term, node.replica.standing.lead, node.member_id
+        return node.term, node.replica.status.lead, node.member_id
 
     def _call(self, work: Callable[..., T], *arguments: object) -> T:
         """Call a function in the coordinator's thread, and return its result."""

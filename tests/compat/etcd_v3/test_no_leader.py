@@ -60,7 +60,7 @@ async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> 
                 await grpc.call(PUT, key=b"a")
             cluster.switchboard.heal_all()
             await until(
-                lambda: bool(member.node.replica.standing.lead) and not leader_watch.is_leaderless
+                lambda: bool(member.node.replica.status.lead) and not leader_watch.is_leaderless
             )
             stream = grpc.stream("/etcdserverpb.Watch/Watch", NEEDS)
             stream.send(create_request={"key": b"a"})
@@ -75,7 +75,7 @@ async def test_hasleader_calls_are_accepted_during_a_failover(tmp_path: Path) ->
         member = cluster.members[name]
         cluster.cut_off(name)  # The election cannot end until the network heals.
         forget_leader(member.node.replica)
-        await until(lambda: not member.node.replica.standing.lead)
+        await until(lambda: not member.node.replica.status.lead)
         async with connected(member.port) as grpc, connected(leader.port) as writer:
             stream = grpc.stream("/etcdserverpb.Watch/Watch", NEEDS)
             stream.send(create_request={"key": b"a"})
@@ -83,7 +83,7 @@ async def test_hasleader_calls_are_accepted_during_a_failover(tmp_path: Path) ->
             read = {"key": "YQ==", "serializable": True}
             headers = [("grpc-metadata-hasleader", "true")]
             assert (await member.request("POST", "/v3/kv/range", read, headers)).status == 200
-            assert not member.node.replica.standing.lead
+            assert not member.node.replica.status.lead
 
             cluster.switchboard.heal_all()
             await writer.call(PUT, key=b"a", value=b"1")

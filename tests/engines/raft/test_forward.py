@@ -74,7 +74,7 @@ def test_a_command_without_a_leader_is_refused_in_time():
     group = Exchange()
     group.down = {1, 3}
     group.tick(30)
-    assert group.by_id[2].standing.lead == 0
+    assert group.by_id[2].status.lead == 0
     outcomes = group.submit(2, PUT, client=5, sequence=1)
     group.tick(PATIENCE_TICKS)
     assert outcomes == []
@@ -168,7 +168,7 @@ def test_a_command_in_doubt_is_not_refused():
     group.unlinked = {(2, 1)}
     group.tick(VALID_MS // TICK_MS - 2)
     group.unlinked.clear()
-    assert group.by_id[2].standing.lead == 0
+    assert group.by_id[2].status.lead == 0
     assert outcomes == []
     group.loses = lambda *_: False
     group.heal()

@@ -84,7 +84,7 @@ async def test_installed_state_equals_the_senders(target: Target):
     assert target.seen_machines == [target.machine]
     assert target.let_go == 1
     assert target.persistence._write_behind.durable_index == leader.machine.index
-    assert target.replica.standing.committed == leader.machine.index
+    assert target.replica.status.committed == leader.machine.index
     assert log_of(target.replica).applied == leader.machine.index
     await target.stop()
     await target.start()
@@ -99,7 +99,7 @@ async def test_log_continues_after_the_snapshot(target: Target):
         leader.execute(Put(b"later", b"%d" % number))
     first = target.machine.index + 1
     entries = log_of(leader.replica).entries_after(first - 1)
-    term = target.replica.standing.term
+    term = target.replica.status.term
     core_of(target.replica).receive(
         Message(
             MessageType.MSG_APP,
@@ -159,7 +159,7 @@ async def test_installation_survives_a_crash_at_every_step(
         "released": (target.booted.directory, "finish_install"),
         "replaced": (target.booted.directory, "open_state"),
         "opened": (target.persistence, "resume"),
-        "taken over": (target.replica.order, "persisted"),
+        "taken over": (target.replica.sequencer, "persisted"),
     }
     with monkeypatch.context() as patch:
         patch.setattr(*place[step], crash)
@@ -236,7 +236,7 @@ async def test_waiting_callers_are_answered(target: Target):
     assert (list(outcomes.values()), reads) == ([[], [], []], [])
     for append in effects.appends:
         await target.write(append)
-        replica.order.persisted(append)
+        replica.sequencer.persisted(append)
     await target.turn()
     await finishing
     assert reads == [None]
@@ -246,7 +246,7 @@ async def test_waiting_callers_are_answered(target: Target):
     assert [outcome.error[0] for outcome in outcomes["plain"] if outcome.error] == [
         "outcome_unknown"
     ]
-    assert replica.order.pending == 0
+    assert replica.sequencer.pending == 0
     assert [len(reported) for reported in outcomes.values()] == [1, 1, 1]
 
 
@@ -257,7 +257,7 @@ async def test_entries_covered_by_the_snapshot_are_not_applied_twice(target: Tar
     replica.propose(Proposal(Put(b"old", b"1"), None))
     for append in replica.turn().appends:
         await target.write(append)
-        replica.order.persisted(append)
+        replica.sequencer.persisted(append)
     replica.turn()
     assert replica.has_committed
     leader = leader_of(target)
@@ -410,7 +410,7 @@ async def test_a_snapshot_does_not_rule_out_what_it_cannot_know(target: Target, 
     outcomes: list[Outcome] = []
     machine = target.replica.machine
     proposal = Proposal(Put(b"a", b"1"), outcomes.append, client, 5, in_doubt=in_doubt)
-    assert target.replica.order.expect(proposal, machine.index + 1, machine.term)
+    assert target.replica.sequencer.expect(proposal, machine.index + 1, machine.term)
     await install(target, leader_of(target))
     [(code, _, details)] = [outcome.error for outcome in outcomes if outcome.error]
     assert code == "outcome_unknown"
@@ -424,7 +424,7 @@ async def test_a_snapshot_of_a_later_term_answers_the_proposals_beyond_it(target
     leader = leader_of(target)
     assert leader.machine.term > term
     proposal = Proposal(Put(b"a", b"1"), outcomes.append, 9, 5)
-    assert target.replica.order.expect(proposal, leader.machine.index + 1, term)
+    assert target.replica.sequencer.expect(proposal, leader.machine.index + 1, term)
     await install(target, leader)
     assert [outcome.error[0] for outcome in outcomes if outcome.error] == ["unavailable"]
 

@@ -94,7 +94,7 @@ def test_a_new_leader_applies_earlier_expiries_first():
     include that lease's expiry."""
     group = granted()
     leader, successor = group.leader, group.by_id[2]
-    term = leader.standing.term
+    term = leader.status.term
     applying = successor.apply
     successor.apply = lambda entries_max=64: False  # type: ignore[method-assign]
     record = leader.machine.keyspace.leases.by_id[LEASE]
@@ -247,7 +247,7 @@ def test_a_renewal_sent_to_a_deposed_leader_reaches_the_next():
         forget_leader(group.by_id[member])
     core_of(group.by_id[2]).campaign()
     group.settle()
-    assert group.leader.standing.id == 2
+    assert group.leader.status.id == 2
     group.tick(2)
     assert answers == [[TTL_MS]]
 

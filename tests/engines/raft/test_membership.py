@@ -204,7 +204,7 @@ def test_leadership_moves_to_the_named_voter():
     """Leadership moves to the named voter, whether the leader or another member was asked."""
     group = Replicas(3)
     assert transfer(group, 3) == [3]
-    assert group.leader.standing.id == 3
+    assert group.leader.status.id == 3
     assert transfer(group, 2, member=1) == [2]
     assert transfer(group, 2, member=2) == [2]
     assert transfer(group, 0, member=3) == [3]
@@ -259,7 +259,7 @@ def test_a_transfer_to_a_silent_member_times_out():
     [error] = answers
     assert isinstance(error, Unavailable)
     assert error.message == TRANSFER_TOOK_TOO_LONG
-    assert group.leader.standing.id == 1
+    assert group.leader.status.id == 1
     group.execute(Put(b"a", b"1"))
 
 
@@ -347,7 +347,7 @@ def test_a_leader_is_removed_by_its_successor():
     group.settle()
     assert outcomes == []
     [proposal] = group.redirected
-    assert group.leader.standing.id != 1
+    assert group.leader.status.id != 1
     assert group.refusal(proposal.body) == ""
     assert group.leader.machine.conf_state.voters == (2, 3)
     group.execute(Put(b"a", b"1"))

@@ -175,7 +175,7 @@ def test_a_follower_far_behind_gets_frames_that_fit():
             core_of(follower).receive(message)
         answers = follower.turn()
         for append in answers.appends:
-            follower.order.persisted(append)
+            follower.sequencer.persisted(append)
         for message in [*answers.messages, *follower.turn().messages]:
             core_of(leader).receive(message)
     assert len(found) > 4
@@ -274,18 +274,18 @@ def test_an_unreadable_frame_is_ignored():
 def test_forbidden_raft_messages_are_ignored(message: Message):
     """Messages for or from another member, snapshots, and types that are never sent are skipped."""
     one = One()
-    term, last = one.replica.standing.term, one.replica.standing.last_index
+    term, last = one.replica.status.term, one.replica.status.last_index
     sender = 9 if message.from_ == 9 else 2
     one.peers.received(sender, encode_frame(PeerFrame(messages=[message])))
-    assert (one.replica.standing.term, one.replica.standing.last_index) == (term, last)
-    assert one.replica.standing.is_leader
+    assert (one.replica.status.term, one.replica.status.last_index) == (term, last)
+    assert one.replica.status.is_leader
     assert one.failures == []
 
 
 def test_a_transfer_request_may_be_forwarded():
     """A follower sends a transfer request in the name of the intended leader."""
     one = One()
-    wish = Message(MessageType.MSG_TRANSFER_LEADER, 1, 3, one.replica.standing.term)
+    wish = Message(MessageType.MSG_TRANSFER_LEADER, 1, 3, one.replica.status.term)
     one.peers.received(2, encode_frame(PeerFrame(messages=[wish])))
     assert core_of(one.replica).successor == 3
 
@@ -296,7 +296,7 @@ def test_a_broken_invariant_stops_the_member():
     replica = one.group.by_id[2]
     one.peers.core = core_of(replica)
     one.peers.identity = MemberIdentity(member_id=2, directory_id=2, cluster_id=CLUSTER)
-    beyond = Message(MessageType.MSG_HEARTBEAT, 2, 1, replica.standing.term, commit=1000)
+    beyond = Message(MessageType.MSG_HEARTBEAT, 2, 1, replica.status.term, commit=1000)
     one.peers.received(1, encode_frame(PeerFrame(messages=[beyond])))
     [failure] = one.failures
     assert isinstance(failure, LogInconsistent)

@@ -7,8 +7,8 @@ from typing import Any
 from coordinator.all_domains import DOMAINS
 from coordinator.engines.shared.core.appending import AppendBatch
 from coordinator.engines.shared.core.batch import LogPlace, facts_of, place_of
-from coordinator.engines.shared.core.order import SharedOrder, begin
 from coordinator.engines.shared.core.ports import Appended, LogError, LogUnreachable
+from coordinator.engines.shared.core.sequencer import SharedSequencer, begin
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Proposal
@@ -53,8 +53,8 @@ class HandReplica:
             begin(machine)
             machine.format = self.cluster.format
         writer = self.member * 1000 + self.runs
-        self.order = SharedOrder(place, member=self.member, writer=writer, lag_ms=LAG_MS)
-        self.replica = Replica(self.order, machine, on_events=lambda revision, events: None)
+        self.sequencer = SharedSequencer(place, member=self.member, writer=writer, lag_ms=LAG_MS)
+        self.replica = Replica(self.sequencer, machine, on_events=lambda revision, events: None)
 
     @property
     def machine(self) -> Machine:
@@ -64,7 +64,7 @@ class HandReplica:
     def save(self) -> None:
         """Bring the database up to date."""
         batch = machine_batch(self.machine)
-        batch.meta |= facts_of(self.order.place)
+        batch.meta |= facts_of(self.sequencer.place)
         self.database.write(batch)
 
     # ------------------------------------------------------------ turns
@@ -80,8 +80,8 @@ class HandReplica:
 
     def ask(self) -> None:
         """Ask the log for what is to be asked."""
-        for request in self.order.requests():
-            self.order.answer(request, self._answer(request))
+        for request in self.sequencer.requests():
+            self.sequencer.answer(request, self._answer(request))
 
     def _answer(self, request: Any) -> Appended | int | LogError:
         system = self.cluster.system
@@ -98,7 +98,7 @@ class HandReplica:
     def follow(self) -> None:
         """Read what is new in the log."""
         if not self.is_away:
-            self.order.take(self.cluster.system.read(self.order.follow_after, 1 << 40))
+            self.sequencer.take(self.cluster.system.read(self.sequencer.follow_after, 1 << 40))
 
     def settle(self) -> None:
         """Do all that there is to do at this moment."""
@@ -107,7 +107,7 @@ class HandReplica:
             self.ask()
             self.follow()
             self.turn()
-            if not self.order.has_requests:
+            if not self.sequencer.has_requests:
                 return
         raise AssertionError("there is no end to what the log is asked")
 
@@ -134,7 +134,7 @@ class HandReplica:
     def renew(self, lease: int) -> Any:
         """Renew a lease; gives its TTL, or the error."""
         answers: list[Any] = []
-        self.order.renew([lease], answers.append)
+        self.sequencer.renew([lease], answers.append)
         self.cluster.advance(TICK_MS)
         return answers[0] if isinstance(answers[0], CoordinatorError) else answers[0][0]
 

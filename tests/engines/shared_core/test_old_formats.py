@@ -23,7 +23,7 @@ def test_duties_are_passed_on_and_return_if_that_replica_is_silent() -> None:
     cluster.advance(1000)
     first = cluster.duty_replica
     (second,) = [each for each in cluster.replicas if each is not first]
-    first.order.assign_duties(second.member)
+    first.sequencer.assign_duties(second.member)
     cluster.advance(5000)
     assert (first.replica.is_leader, second.replica.is_leader) == (False, True)
     cluster.asleep.append(second)

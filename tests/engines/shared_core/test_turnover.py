@@ -41,7 +41,7 @@ def outage(cluster, duration_ms):
 def test_replicas_that_stop_together_leave_no_member():
     cluster = published(3)
     for each in cluster.replicas:
-        each.order.leave()
+        each.sequencer.leave()
     for each in cluster.replicas:
         each.settle()
     assert list(replace_all(cluster, 9).machine.members) == [9]
@@ -58,7 +58,7 @@ def test_the_format_waits_for_a_newcomer_when_the_last_old_voter_leaves():
     cluster.advance(300)
     successor.execute(MemberPublish(3, "", [], 3, 7))
     assert (canary.machine.conf_state.voters, canary.machine.format) == ((1, 2), 7)
-    old.order.leave()
+    old.sequencer.leave()
     old.settle()
     cluster.asleep.append(old)
     cluster.advance(5000)
@@ -69,7 +69,7 @@ def test_members_that_answer_no_hello_are_never_alive_and_soon_removed():
     cluster = published(2)
     cluster.replicas[0].execute(MemberPublish(5, "died before it was a voter", [], 5))
     new = replace_all(cluster, 9)
-    assert new.order.liveness.alive() == [9]
+    assert new.sequencer.liveness.alive() == [9]
     cluster.advance(HELLO_MS + 5000)
     assert (list(new.machine.members), new.machine.conf_state.voters) == ([9], (9,))
 
@@ -81,9 +81,9 @@ def test_only_silence_on_a_working_log_counts_against_a_replica():
     outage(cluster, 2 * GONE_MS)
     cluster.asleep += [each for each in cluster.replicas if each is not on_duty]
     cluster.advance(5000)
-    assert sorted(on_duty.order.liveness.alive()) == sorted(on_duty.machine.members) == [1, 2]
+    assert sorted(on_duty.sequencer.liveness.alive()) == sorted(on_duty.machine.members) == [1, 2]
     cluster.advance(ALIVE_MS)
-    assert on_duty.order.liveness.alive() == [on_duty.member]
+    assert on_duty.sequencer.liveness.alive() == [on_duty.member]
     cluster.advance(GONE_MS)
     assert list(on_duty.machine.members) == [on_duty.member]
 
@@ -95,7 +95,7 @@ def test_a_backlog_does_not_set_the_time_back(is_clean_stop):
     cluster.asleep = [paused]
     other.execute(LeaseGrant(HOUR_MS, 1))
     if is_clean_stop:
-        other.order.leave()
+        other.sequencer.leave()
         other.settle()
     cluster.now_ms += 20_000
     cluster.asleep = [other]
@@ -111,7 +111,7 @@ def test_a_short_outage_restarts_only_the_leases_that_it_endangers():
     cluster.advance(15_000)
     outage(cluster, 6000)
     cluster.advance(1000)
-    long, short = one.order.remaining([1, 2])
+    long, short = one.sequencer.remaining([1, 2])
     assert long == HOUR_MS - 22_000
     assert short >= 19_000
 

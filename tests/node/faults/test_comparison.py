@@ -27,10 +27,10 @@ def test_equal_members_write_nothing_to_compare_states():
     async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
-        last = members.leader().replica.standing.last_index
+        last = members.leader().replica.status.last_index
         rounds = members.cluster.loop.now + 60
         await members.until(lambda: members.cluster.loop.now > rounds)
-        assert members.leader().replica.standing.last_index == last
+        assert members.leader().replica.status.last_index == last
         assert all(not node.cluster.comparison.differing for node in map(members.node, range(3)))
 
     play(scene)

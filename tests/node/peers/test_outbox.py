@@ -44,7 +44,7 @@ class Framed(Replicas):
         outcomes: list[Any] = []
         self.now_ms += 1
         self.leader.propose(Proposal(Put(b"key", b"%d" % number), outcomes.append))
-        self._due = {self.leader.standing.id: None}
+        self._due = {self.leader.status.id: None}
         while self._due:
             member = next(iter(self._due))
             del self._due[member]
@@ -61,7 +61,7 @@ class Framed(Replicas):
                 outbox.add(message)
             assert outbox.flush(self.now_ms, is_idle=not replica.is_leader) == []
             for append in effects.appends:
-                replica.order.persisted(append)
+                replica.sequencer.persisted(append)
             while replica.apply():
                 pass
             if not replica.has_work:

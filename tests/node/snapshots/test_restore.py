@@ -259,7 +259,7 @@ async def test_members_restored_from_one_file_are_one_cluster(tmp_path: Path):
     for name in "abc":
         booted = await boot(config(tmp_path / name), DOMAINS, SystemEnvironment(), lambda *_: None)
         states.append(state_of(booted.machine))
-        assert booted.replica.standing.committed == booted.machine.index
+        assert booted.replica.status.committed == booted.machine.index
         assert sorted(booted.peers) == sorted(
             one.identity.member_id
             for one in found

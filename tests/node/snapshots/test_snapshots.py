@@ -86,7 +86,7 @@ def request(source: Target, member: int) -> Message:
         MessageType.MSG_SNAP,
         member,
         source.booted.identity.member_id,
-        source.replica.standing.term,
+        source.replica.status.term,
         snapshot=Snapshot(b"", metadata),
     )
 
@@ -97,7 +97,7 @@ def sender_of(source: Target, network: Network, **changes: Any) -> SnapshotSende
         network,  # type: ignore[arg-type]
         source.persistence,
         match_of=match.get,
-        last_index=lambda: source.replica.standing.last_index,
+        last_index=lambda: source.replica.status.last_index,
         **changes,
     )
 
@@ -205,7 +205,7 @@ async def test_log_is_kept_for_a_snapshot_in_flight(
     source.persistence.tick()
     assert log_of(source.replica).base_index <= index
     # The member is about to be where the log ends: nothing more is kept for it.
-    match[5] = source.replica.standing.last_index
+    match[5] = source.replica.status.last_index
     await until_idle(sender)
     await put(source, 10)
     await source.persistence.flush()

@@ -1,4 +1,4 @@
-"""Today's core, driven as `coordinator.engines.raft.order` drives it."""
+"""Today's core, driven as `coordinator.engines.raft.sequencer` drives it."""
 
 from __future__ import annotations
 

@@ -109,7 +109,7 @@ class Steps:
 
     def _loaded(self, _: None, replica: Replica, machine: Machine) -> None:
         """Check a state that comes from a database or a snapshot."""
-        member, record = replica.standing.id, self._record
+        member, record = replica.status.id, self._record
         if machine.differs_from and member not in record.altered:
             self._violate(member, "has loaded a damaged state")
         if machine.differs_from or machine.index not in self._summaries:
@@ -151,7 +151,7 @@ class Steps:
 
     def _queued(self, _: None, replica: Replica, proposal: Proposal) -> None:
         if type(proposal.body) is Put:
-            host = self._cluster.host_of(replica.standing.id)
+            host = self._cluster.host_of(replica.status.id)
             deadline = host.booted_at + (proposal.until_ms or inf) / 1000 / host.pace
             self._outcomes.queued(proposal.body.value, deadline)
 
@@ -183,7 +183,7 @@ class Steps:
         self._outcomes.applied(revision, events)
         machine = replica.machine
         if machine.differs_from:
-            self._violate(replica.standing.id, "applies an entry to a damaged state")
+            self._violate(replica.status.id, "applies an entry to a damaged state")
         if entry.index not in self._summaries:
             self._summaries[entry.index] = _summary_of(machine)
             for observer in self.on_entry:

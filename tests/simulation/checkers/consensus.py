@@ -133,7 +133,7 @@ class Consensus:
 
     def stored(self, replica: Replica, append: Append) -> None:
         """A member has made entries durable: logs that agree on one agree on all before it."""
-        member = replica.standing.id
+        member = replica.status.id
         if append.snapshot is not None:
             metadata = append.snapshot.metadata
             self._disks[member] = StoredTerms(metadata.index, [metadata.term])
@@ -154,7 +154,7 @@ class Consensus:
         """Storing an older entry where a newer one is committed is fine for a member that lags."""
         if replica.machine.index >= entry.index:
             self.violate(
-                f"{replica.standing.id:x} truncated entry {entry.index} of term {term}, which it "
+                f"{replica.status.id:x} truncated entry {entry.index} of term {term}, which it "
                 f"had applied, for one of term {entry.term}"
             )
 
@@ -164,7 +164,7 @@ class Consensus:
         known = self.committed.get(entry.index)
         if known is None:
             self.committed[entry.index] = fact
-            term = replica.standing.term
+            term = replica.status.term
             if not self._seen_in_term or self._seen_in_term[-1][0] <= term:
                 seen = (term, entry.index)
                 if self._seen_in_term and self._seen_in_term[-1][0] == term:
@@ -173,6 +173,6 @@ class Consensus:
                     self._seen_in_term.append(seen)
         elif known != fact:
             self.violate(
-                f"{replica.standing.id:x} applied another entry {entry.index}: of term "
+                f"{replica.status.id:x} applied another entry {entry.index}: of term "
                 f"{entry.term}, not {known[0]}"
             )

@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from coordinator.engines.raft.membership_changes import Membership
-from coordinator.engines.raft.order import RaftOrder
+from coordinator.engines.raft.sequencer import RaftSequencer
 from coordinator.node.loop import TurnLoop
 from coordinator.raft import Append, RaftCore
 from coordinator.replica.effects import Proposal, superseded
@@ -15,7 +15,7 @@ from coordinator.storage.record import LogBatch
 from coordinator_sdk.protocol.cluster import MemberPromote
 
 
-def _take_older(order: RaftOrder, index: int, term: int) -> list[Proposal]:
+def _take_older(order: RaftSequencer, index: int, term: int) -> list[Proposal]:
     """Remove and return the proposals of earlier terms that wait at an index."""
     older = [waiting for each, waiting in order._in_flight.items() if each < term]
     return [waiting.pop(index) for waiting in older if index in waiting]
@@ -24,7 +24,7 @@ def _take_older(order: RaftOrder, index: int, term: int) -> list[Proposal]:
 def deny_at_a_reused_index(expect: Any) -> Any:
     """A write counts as not applied as soon as a later leader has used its index."""
 
-    def mutant(self: RaftOrder, proposal: Proposal, index: int, term: int) -> Any:
+    def mutant(self: RaftSequencer, proposal: Proposal, index: int, term: int) -> Any:
         for earlier in _take_older(self, index, term):
             self._replica.refuse(earlier, superseded())
         return expect(self, proposal, index, term)
@@ -35,7 +35,7 @@ def deny_at_a_reused_index(expect: Any) -> Any:
 def overwrite_a_waiting_write(track_in_flight: Any) -> Any:
     """A new leader's write replaces the one that has waited at the same index."""
 
-    def mutant(self: RaftOrder, proposals: list[Proposal], first: int) -> None:
+    def mutant(self: RaftSequencer, proposals: list[Proposal], first: int) -> None:
         for index, proposal in enumerate(proposals, first):
             if first and proposal.done is not None:
                 _take_older(self, index, self.core.term)
@@ -63,7 +63,7 @@ def take_a_link_for_health(members_at: Any) -> Any:
 def repeat_read_contexts(init: Any) -> Any:
     """Every start of a member uses the same read contexts."""
 
-    def mutant(self: RaftOrder, core: RaftCore, *, incarnation: int) -> None:
+    def mutant(self: RaftSequencer, core: RaftCore, *, incarnation: int) -> None:
         init(self, core, incarnation=0)
 
     return mutant

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from coordinator.engines.raft.order import READ_RETRY_MS, RaftOrder
+from coordinator.engines.raft.sequencer import READ_RETRY_MS, RaftSequencer
 from coordinator.engines.shared.core.progress import EndQuery
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.faults.stall import Progress, StallDetector
@@ -32,7 +32,7 @@ def answer_replies(take: Any) -> Any:
 def discard_slow_reads(ask_read_index: Any) -> Any:
     """A fixed timer replaces the request for a read index, so a slow answer never counts."""
 
-    def mutant(self: RaftOrder) -> Any:
+    def mutant(self: RaftSequencer) -> Any:
         if self._replica.now_ms - self._read_sent_ms >= READ_RETRY_MS:
             self._read_context = b""
         return ask_read_index(self)

@@ -88,15 +88,15 @@ def read_without_a_quorum(ask: Any) -> Any:
     """A leader takes its own commit index for the newest one, even when it is none any more."""
 
     def mutant(self: Replica) -> None:
-        if not self.standing.is_leader:
+        if not self.status.is_leader:
             ask(self)
             return
         reads, self._reads = self._reads, []
         for read in reads:
-            if not read.applied or self.machine.index >= self.standing.committed:
+            if not read.applied or self.machine.index >= self.status.committed:
                 read.done(None)
             else:
-                self._awaiting_apply.append((self.standing.committed, read.done, read.since_ms))
+                self._awaiting_apply.append((self.status.committed, read.done, read.since_ms))
 
     return mutant
 

@@ -8,9 +8,9 @@ import msgspec
 
 from coordinator.engines.shared.core.appending import AppendBatch, BatchAppender
 from coordinator.engines.shared.core.batch import BatchContents, LogPlace
-from coordinator.engines.shared.core.order import SharedOrder
 from coordinator.engines.shared.core.outgoing import OnRenewed
 from coordinator.engines.shared.core.ports import Appended, LogError, LogFull, LoggedBatch
+from coordinator.engines.shared.core.sequencer import SharedSequencer
 from coordinator.engines.shared.core.validation import BatchValidator
 
 
@@ -69,7 +69,7 @@ def write_anew_what_is_in_doubt(answer: Any) -> Any:
 def read_what_is_here(ask_read_index: Any) -> Any:
     """Reads are answered without asking how far the log goes."""
 
-    def mutant(self: SharedOrder) -> bool:
+    def mutant(self: SharedSequencer) -> bool:
         replica = self._replica
         replica._asked_reads += replica._reads
         replica._reads = []
@@ -82,7 +82,7 @@ def read_what_is_here(ask_read_index: Any) -> Any:
 def renew_here_alone(renew: Any) -> Any:
     """Renewals are answered before others know of them."""
 
-    def mutant(self: SharedOrder, leases: list[int], done: OnRenewed) -> None:
+    def mutant(self: SharedSequencer, leases: list[int], done: OnRenewed) -> None:
         done([self._clock.renewed(lease) for lease in leases])
 
     return mutant
@@ -91,7 +91,7 @@ def renew_here_alone(renew: Any) -> Any:
 def keep_the_place_that_was_read(settle: Any) -> Any:
     """The database says that the log is applied as far as it is read."""
 
-    def mutant(self: SharedOrder) -> None:
+    def mutant(self: SharedSequencer) -> None:
         settle(self)
         self.place = self.read_place
 

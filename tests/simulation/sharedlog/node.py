@@ -13,7 +13,6 @@ from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.shared.cluster_view import PUBLISH_MS
 from coordinator.engines.shared.core.appending import AppendBatch
 from coordinator.engines.shared.core.batch import PLACE, LogPlace, facts_of, place_of
-from coordinator.engines.shared.core.order import LogRequest, SharedOrder, begin, trim_until
 from coordinator.engines.shared.core.ports import (
     Appended,
     LogError,
@@ -21,6 +20,7 @@ from coordinator.engines.shared.core.ports import (
     LogUnreachable,
     SnapshotManifest,
 )
+from coordinator.engines.shared.core.sequencer import LogRequest, SharedSequencer, begin, trim_until
 from coordinator.node.loop import TurnLoop
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
@@ -85,13 +85,13 @@ class SharedNode:
     async def start(self) -> None:
         """Load the state, and follow the log."""
         machine, place = await self._load()
-        self.order = SharedOrder(
+        self.sequencer = SharedSequencer(
             place,
             member=self.member,
             writer=self._rng.getrandbits(62),
             lag_ms=self._rng.randrange(100, 400),
         )
-        self.replica = Replica(self.order, machine, on_events=lambda revision, events: None)
+        self.replica = Replica(self.sequencer, machine, on_events=lambda revision, events: None)
         self._apply_in_parts()
         self._loop = TurnLoop(
             self.replica,
@@ -108,7 +108,7 @@ class SharedNode:
         self._duties = [DueRuns(node).tick, Refills(node).tick, DueMessages(node).tick]
         self._loop.start()
         self._begin(self._follow())
-        while not self.order.is_connected:  # noqa: ASYNC110 - in virtual time
+        while not self.sequencer.is_connected:  # noqa: ASYNC110 - in virtual time
             await asyncio.sleep(0.01)
 
     def _begin(self, work: Any) -> None:
@@ -131,10 +131,10 @@ class SharedNode:
 
     async def stop(self) -> None:
         """Say goodbye, and save the state."""
-        self.order.leave()
+        self.sequencer.leave()
         self._loop.schedule()
         async with asyncio.timeout(1):
-            while self.order.pending:  # noqa: ASYNC110 - in virtual time
+            while self.sequencer.pending:  # noqa: ASYNC110 - in virtual time
                 await asyncio.sleep(0.01)
         self.save()
 
@@ -178,7 +178,7 @@ class SharedNode:
     def save(self) -> None:
         """Bring the state database up to date."""
         batch = machine_batch(self.machine)
-        batch.meta |= facts_of(self.order.place)
+        batch.meta |= facts_of(self.sequencer.place)
         self._database.write(batch)
 
     async def save_snapshot(self) -> bool:
@@ -206,8 +206,8 @@ class SharedNode:
     async def _follow(self) -> None:
         while True:
             try:
-                async for batches in self.log.follow(self.order.follow_after):
-                    self.order.take(batches)
+                async for batches in self.log.follow(self.sequencer.follow_after):
+                    self.sequencer.take(batches)
                     self._loop.schedule()
             except LogUnreachable:
                 await asyncio.sleep(self._rng.random() * 0.05)
@@ -222,7 +222,7 @@ class SharedNode:
         await self._fetch()
         machine, place = await self._loaded()
         self.replica.stop_applying()
-        self.order.restart(place)
+        self.sequencer.restart(place)
         if machine.index > self.machine.index:
             self.replica.take_over(machine)
         self._loop.schedule()
@@ -237,7 +237,7 @@ class SharedNode:
         except LogError as error:
             answer = error
         try:
-            self.order.answer(request, answer)
+            self.sequencer.answer(request, answer)
         except Exception as error:
             self.on_failure(error)
         self._loop.schedule()
@@ -250,15 +250,15 @@ class SharedNode:
     @property
     def has_frames(self) -> bool:
         """Whether the log is to be asked for something."""
-        return self.order.has_requests
+        return self.sequencer.has_requests
 
     def send(self, messages: object) -> None:
         """Ask the log."""
-        for request in self.order.requests():
+        for request in self.sequencer.requests():
             self._begin(self._ask(request))
 
     def _tick(self) -> None:
-        if self.order.is_connected:
+        if self.sequencer.is_connected:
             self._publish()
             for duty in self._duties:
                 duty()
@@ -293,7 +293,7 @@ class SharedNode:
     @property
     def term(self) -> int:
         """The current term."""
-        return self.replica.standing.term
+        return self.replica.status.term
 
     def propose(
         self, body: Any, *, done: Callable[[Outcome], None], sent_ms: int = 0, **who: Any
@@ -321,5 +321,5 @@ class SharedNode:
 
     def keepalive(self, leases: list[int], done: Any) -> None:
         """Renew leases; see `coordinator.node.node.Node.keepalive`."""
-        self.order.renew(leases, done)
+        self.sequencer.renew(leases, done)
         self._loop.schedule()

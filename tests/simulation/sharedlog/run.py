@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, cast
 from unittest.mock import patch
 
-from coordinator.engines.shared.core import order, ports, validation
+from coordinator.engines.shared.core import ports, sequencer, validation
 from coordinator.engines.shared.core.appending import AppendBatch, BatchAppender
 from coordinator.replica.replica import Replica
 from coordinator.wire.command import FORMAT
@@ -90,7 +90,7 @@ class SharedHost:
     @property
     def is_serving(self) -> bool:
         """Whether clients may connect."""
-        return self.node is not None and self.node.order.is_connected
+        return self.node is not None and self.node.sequencer.is_connected
 
     def boot(self) -> None:
         """Start the replica."""
@@ -200,7 +200,7 @@ class SharedRun:
         with (
             patch.object(ports, "WINDOW", WINDOW),
             patch.object(validation, "WINDOW", WINDOW),
-            patch.object(order, "WINDOW", WINDOW),
+            patch.object(sequencer, "WINDOW", WINDOW),
             patch.object(BatchAppender, "request", request),
         ):
             yield

@@ -2,8 +2,8 @@
 
 The path of a batch:
 
-1. `order.SharedOrder` has the same interface as Raft. Everything that is pending goes into one
-   batch: commands, lease renewals, and messages to other replicas (`outgoing.BatchMaker`).
+1. `sequencer.SharedSequencer` has the same interface as Raft. Everything that is pending goes into
+   one batch: commands, lease renewals, and messages to other replicas (`outgoing.BatchMaker`).
 2. The batch is appended under a unique name, with retries (`appending.BatchAppender`). If an append
    gets no answer, reading the log shows whether it was written.
 3. Every replica reads the log, and decides from the log alone which records take effect

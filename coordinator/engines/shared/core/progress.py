@@ -9,8 +9,8 @@ from msgspec import Struct
 from coordinator.engines.shared.core.ports import LogRewound, retry_delay_ms
 
 if TYPE_CHECKING:
-    from coordinator.engines.shared.core.order import SharedOrder
     from coordinator.engines.shared.core.ports import LogError
+    from coordinator.engines.shared.core.sequencer import SharedSequencer
 
 
 class GetEnd(Struct, frozen=True):
@@ -93,34 +93,34 @@ class EndQuery:
         self._end = self._in_flight = None
 
 
-class SharedStanding:
-    """A replica's role, term and indexes; a `coordinator.replica.order.Standing`.
+class SharedStatus:
+    """A replica's role, term and indexes; a `coordinator.replica.sequencer.ConsensusStatus`.
 
     Args:
-        order: The replica's order.
+        sequencer: The replica's sequencer.
         member: The replica's id.
     """
 
     is_leader = True
     role = "replica"
 
-    def __init__(self, order: SharedOrder, member: int) -> None:
-        self._order = order
+    def __init__(self, sequencer: SharedSequencer, member: int) -> None:
+        self._sequencer = sequencer
         self.id = member
 
     @property
     def term(self) -> int:
         """The current term; it rises whenever the duties change hands."""
-        return self._order.read_place.term
+        return self._sequencer.read_place.term
 
     @property
     def lead(self) -> int:
         """This replica, as it can do all that a leader can; 0 while the log can't be reached."""
-        return self.id if self._order.is_connected else 0
+        return self.id if self._sequencer.is_connected else 0
 
     @property
     def last_index(self) -> int:
         """Index of the last entry that was read."""
-        return self._order.read_place.index
+        return self._sequencer.read_place.index
 
     committed = last_index

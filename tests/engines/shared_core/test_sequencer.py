@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from coordinator.engines.shared.core import liveness, order, ports
+from coordinator.engines.shared.core import liveness, ports, sequencer
 from coordinator.engines.shared.core.batch import (
     MESSAGE_BYTES_MAX,
     BatchContents,
@@ -15,13 +15,13 @@ from coordinator.engines.shared.core.batch import (
     encode_batch,
     place_of,
 )
-from coordinator.engines.shared.core.order import trim_until
 from coordinator.engines.shared.core.ports import (
     LoggedBatch,
     LogRefused,
     LogRewound,
     LogUnreachable,
 )
+from coordinator.engines.shared.core.sequencer import trim_until
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.entry import granted_at
@@ -120,7 +120,7 @@ def test_a_missing_batch_is_noticed():
     writer.execute(PUT)
     writer.execute(PUT)
     with pytest.raises(LogUnreachable, match="is missing"):
-        reader.order.take([cluster.system.batches[cluster.system.end]])
+        reader.sequencer.take([cluster.system.batches[cluster.system.end]])
     reader.settle()
     assert versions(reader) == 2
 
@@ -141,10 +141,10 @@ def test_commands_time_out_while_the_log_is_unreachable():
     assert isinstance(error_of(known), OutcomeUnknown)
     assert error_of(known).details["ask_again"]
     assert isinstance(error_of(late), Unavailable)
-    assert not writer.replica.standing.lead
+    assert not writer.replica.status.lead
     writer.is_away = False
     cluster.advance(1000)
-    assert writer.replica.standing.lead
+    assert writer.replica.status.lead
     assert [versions(other, key) for key in (b"plain", b"known", b"late")] == [0, 0, 0]
 
 
@@ -198,8 +198,8 @@ def test_no_batch_exceeds_the_logs_size_limit():
     cluster.advance(TICK_MS)
     answers: list[Any] = []
     leases = [*range(1 << 62, (1 << 62) + 9999), 9]
-    replica.order.renew(leases, answers.append)
-    replica.order.broadcast(bytes(MESSAGE_BYTES_MAX))
+    replica.sequencer.renew(leases, answers.append)
+    replica.sequencer.broadcast(bytes(MESSAGE_BYTES_MAX))
     overhead = len(replica.replica.encode(Proposal(PUT, None)))
     largest = replica.propose(Put(b"key", bytes(COMMAND_BYTES_MAX - overhead)))
     cluster.advance(500)
@@ -244,11 +244,15 @@ def test_a_paused_replica_expires_no_renewed_lease():
     sleeper, other = cluster.replicas
     sleeper.execute(LeaseGrant(1000, 9))
     cluster.advance(300)
-    applied_position = sleeper.order.place.position
+    applied_position = sleeper.sequencer.place.position
     assert other.renew(9) == 1000
     expire = sleeper.replica.encode_all([_expiry(sleeper, 9)])[0]
     batch = BatchContents(
-        1, 0, term=other.order.place.term, applied_position=applied_position, expiries=[(9, expire)]
+        1,
+        0,
+        term=other.sequencer.place.term,
+        applied_position=applied_position,
+        expiries=[(9, expire)],
     )
     cluster.system.append("late", applied_position, encode_batch(batch))
     cluster.advance(300)
@@ -262,7 +266,7 @@ def test_a_paused_replica_expires_no_renewed_lease():
 
 def _expiry(replica: HandReplica, lease: int) -> Proposal:
     record = replica.machine.keyspace.leases.get(lease)
-    term = replica.replica.standing.term
+    term = replica.replica.status.term
     return Proposal(LeaseExpire(lease, term, granted_at(record)), None, cause="expired")
 
 
@@ -272,10 +276,10 @@ def test_a_renewal_counts_from_when_it_is_applied():
     replica = cluster.replicas[0]
     replica.execute(LeaseGrant(1000, 9))
     cluster.now_ms += 90
-    replica.order.renew([9], lambda answer: None)
+    replica.sequencer.renew([9], lambda answer: None)
     replica.ask()
     replica.turn()
-    assert replica.order.remaining([9]) == [1000]
+    assert replica.sequencer.remaining([9]) == [1000]
 
 
 def test_an_outage_restarts_every_ttl():
@@ -313,14 +317,14 @@ def test_one_replica_is_on_duty():
     """One replica is on duty at a time; when it falls silent, another takes over in a new term."""
     cluster = Cluster(3)
     assert [each.replica.is_leader for each in cluster.replicas].count(True) == 1
-    former, term = cluster.duty_replica, cluster.replicas[0].replica.standing.term
+    former, term = cluster.duty_replica, cluster.replicas[0].replica.status.term
     for _ in range(5):
         former.execute(PUT)
     cluster.asleep.append(former)
     cluster.advance(3000)
     others = [each for each in cluster.replicas if each is not former]
     assert [each.replica.is_leader for each in others].count(True) == 1
-    assert others[0].replica.standing.term == others[0].machine.term == term + 1
+    assert others[0].replica.status.term == others[0].machine.term == term + 1
     # What it wanted to do when it fell asleep does not count any more.
     former.replica.propose_internal(Compact(3), "automatic")
     cluster.asleep.clear()
@@ -345,7 +349,7 @@ def test_a_replica_that_has_loaded_a_snapshot_leaves_the_duties_alone():
     fresh.database = on_duty.database
     fresh.start()
     sleeper.replica.stop_applying()
-    sleeper.order.restart(fresh.order.place)
+    sleeper.sequencer.restart(fresh.sequencer.place)
     sleeper.replica.take_over(fresh.machine)
     cluster.asleep.clear()
     cluster.advance(1000)
@@ -369,9 +373,9 @@ def test_a_stopping_replica_hands_its_duties_over():
     """After a clean stop, the other replicas need not wait to take over."""
     cluster = Cluster(3)
     former = cluster.duty_replica
-    former.order.leave()
+    former.sequencer.leave()
     former.settle()
-    assert former.order.pending == 0
+    assert former.sequencer.pending == 0
     cluster.asleep.append(former)
     cluster.advance(TICK_MS)
     assert any(each.replica.is_leader for each in cluster.replicas if each is not former)
@@ -380,13 +384,13 @@ def test_a_stopping_replica_hands_its_duties_over():
 def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
     """Replicas are recorded when they join, and forgotten when they say goodbye or fall silent."""
     monkeypatch.setattr(liveness, "GONE_MS", 4000)
-    monkeypatch.setattr(order, "BEAT_MS", 1000)
+    monkeypatch.setattr(sequencer, "BEAT_MS", 1000)
     cluster = Cluster(3)
     cluster.advance(3000)
     one, two, three = cluster.replicas
     assert one.machine.conf_state.voters == (1, 2, 3)
     three.execute(MemberPublish(3, "three", [], 33))
-    three.order.leave()
+    three.sequencer.leave()
     three.settle()
     cluster.asleep.append(three)
     cluster.advance(5000)
@@ -409,7 +413,7 @@ def test_the_format_is_that_of_the_oldest_replica():
     three.execute(MemberPublish(3, "three", [], 33, first))
     cluster.advance(TICK_MS)
     assert one.machine.format == first
-    three.order.leave()
+    three.sequencer.leave()
     three.settle()
     cluster.asleep.append(three)
     cluster.advance(5000)
@@ -425,9 +429,9 @@ def test_messages_reach_the_others():
         heard.append((own, member, message))
 
     for each in cluster.replicas:
-        each.order.on_message = partial(hear, each.member)
+        each.sequencer.on_message = partial(hear, each.member)
     index = cluster.replicas[0].machine.index
-    cluster.replicas[0].order.broadcast(b"hello")
+    cluster.replicas[0].sequencer.broadcast(b"hello")
     cluster.advance(TICK_MS)
     assert heard == [(2, 1, b"hello"), (3, 1, b"hello")]
     assert cluster.replicas[0].machine.index == index
@@ -461,7 +465,7 @@ def test_a_snapshot_replaces_trimmed_batches():
     cluster.asleep.append(sleeper)
     lost = sleeper.propose(PUT)
     sleeper.turn()
-    requests = sleeper.order.requests()
+    requests = sleeper.sequencer.requests()
     for number in range(10):
         other.execute(Put(b"other", b"%d" % number))
     other.save()
@@ -469,12 +473,12 @@ def test_a_snapshot_replaces_trimmed_batches():
     fresh.database = other.database
     fresh.start()
     sleeper.replica.stop_applying()
-    sleeper.order.restart(fresh.order.place)
+    sleeper.sequencer.restart(fresh.sequencer.place)
     sleeper.replica.take_over(fresh.machine)
     assert isinstance(error_of(lost), OutcomeUnknown)
     assert not error_of(lost).details["ask_again"]
     for request in requests:
-        sleeper.order.answer(request, LogUnreachable("too late"))
+        sleeper.sequencer.answer(request, LogUnreachable("too late"))
     cluster.asleep.clear()
     cluster.advance(300)
     sleeper.execute(PUT)
@@ -519,10 +523,10 @@ def test_the_log_position_is_stored_with_the_state():
     cluster = Cluster()
     replica = cluster.replicas[0]
     replica.execute(PUT)
-    place = replica.order.place
+    place = replica.sequencer.place
     replica.save()
     replica.start()
-    assert replica.order.place == place
+    assert replica.sequencer.place == place
     assert place_of({}) == LogPlace()
     assert (trim_until(5000), trim_until(5)) == (5000 - ports.WINDOW, 0)
 
@@ -565,10 +569,10 @@ def test_a_requeued_command_keeps_its_deadline_after_its_caller_timed_out():
     writer, other = cluster.replicas
     answer = writer.propose(PUT, until_ms=writer.replica.now_ms + 1000)
     writer.turn()
-    [request] = writer.order.requests()
+    [request] = writer.sequencer.requests()
     cluster.advance(VALID_MS - 1000)
     assert isinstance(error_of(answer), OutcomeUnknown)
-    writer.order.answer(request, ports.Appended(cluster.system.end, is_new=False))
+    writer.sequencer.answer(request, ports.Appended(cluster.system.end, is_new=False))
     writer.settle()
     cluster.advance(TICK_MS)
     assert versions(other) == 0

@@ -3,12 +3,7 @@
 A `coordinator.replica.replica.Replica` submits proposals and requests read indexes. It is called
 back with committed entries (``ordered``), read indexes (``readable``), refusals (``refuse``) and
 changes of leadership (``set_leading``). How the members agree is hidden behind this interface.
-
-Two terms from here are used throughout the server:
-
-- *The order* is a replica's sequencer: the `Order` object that gives each command its place in the
-  log. It is a ``RaftOrder``, or a ``SharedOrder`` if the log is in PostgreSQL or etcd.
-- A member's *standing* is its consensus status: its role, term and leader, and its log indexes.
+The sequencer is a ``RaftSequencer``, or a ``SharedSequencer`` if the log is in PostgreSQL or etcd.
 """
 
 from __future__ import annotations
@@ -24,7 +19,7 @@ if TYPE_CHECKING:
     from coordinator.wire.raft import Entry
 
 
-class Standing(Protocol):
+class ConsensusStatus(Protocol):
     """This member's consensus status: its role, its leader and its position in the log."""
 
     @property
@@ -56,11 +51,11 @@ class Standing(Protocol):
         """The commit index, as far as known here."""
 
 
-class Order(Protocol):
-    """The sequencer, which puts commands into one total order: by Raft, or by a shared log."""
+class Sequencer(Protocol):
+    """Puts commands into one total order: by Raft, or by a shared log."""
 
     @property
-    def standing(self) -> Standing:
+    def status(self) -> ConsensusStatus:
         """This member's role and position in the log."""
 
     def attach(self, replica: Replica) -> None:

@@ -8,10 +8,10 @@ replica should, such as compactions and scheduled runs, called its *duties*
 
 This module is pure. The caller does the I/O and reports the results:
 
-1. It follows the log with ``log.follow(order.follow_after)`` and passes the batches to
-   `SharedOrder.take`. When the stream breaks, it starts again the same way.
-2. After each turn it runs the `SharedOrder.requests` concurrently, and passes each result or
-   `LogError` to `SharedOrder.answer`. That may create work for another turn.
+1. It follows the log with ``log.follow(sequencer.follow_after)`` and passes the batches to
+   `SharedSequencer.take`. When the stream breaks, it starts again the same way.
+2. After each turn it runs the `SharedSequencer.requests` concurrently, and passes each result or
+   `LogError` to `SharedSequencer.answer`. That may create work for another turn.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from coordinator.engines.shared.core.ports import (
     LoggedBatch,
     LogUnreachable,
 )
-from coordinator.engines.shared.core.progress import EndQuery, GetEnd, SharedStanding
+from coordinator.engines.shared.core.progress import EndQuery, GetEnd, SharedStatus
 from coordinator.engines.shared.core.timelines import can_raise, is_raise_pending
 from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.replica.effects import Effects, Proposal, superseded
@@ -81,11 +81,11 @@ class _UnappliedBatch(Struct):
     own: OwnBatch | None
 
 
-class SharedOrder:
-    """Orders the commands of a replica by a shared log; a `coordinator.replica.order.Order`.
+class SharedSequencer:
+    """The `coordinator.replica.sequencer.Sequencer` that orders commands by a shared log.
 
     ``Replica.is_leader`` says whether this replica is on duty, which is what the domains' duties
-    check. ``standing.is_leader`` is always true, because every replica proposes. ``standing.lead``
+    check. ``status.is_leader`` is always true, because every replica proposes. ``status.lead``
     is this replica, or 0 while the log can't be reached.
 
     Args:
@@ -110,7 +110,7 @@ class SharedOrder:
 
     def __init__(self, place: LogPlace, *, member: int, writer: int, lag_ms: int) -> None:
         self.place = place
-        self.standing = SharedStanding(self, member)
+        self.status = SharedStatus(self, member)
         self.on_message: Callable[[int, bytes], None] = lambda member, message: None
         self.on_batch: Callable[[int], None] = lambda member: None
         self.on_duplicate_id: Callable[[], None] = lambda: None

@@ -1,4 +1,4 @@
-"""The sequencer (`coordinator.replica.order.Order`) of members that agree on their log by Raft."""
+"""The sequencer of members that agree on their log by Raft."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ _CHANGES: Final = frozenset(membership.CHANGES)
 _body_of = attrgetter("body")
 
 
-class RaftOrder:
-    """Orders the commands of a replica by Raft; a `coordinator.replica.order.Order`.
+class RaftSequencer:
+    """Orders the commands of a replica by Raft; a `coordinator.replica.sequencer.Sequencer`.
 
     Args:
         core: The consensus core.
@@ -42,7 +42,7 @@ class RaftOrder:
     """
 
     def __init__(self, core: RaftCore, *, incarnation: int) -> None:
-        self.core = self.standing = core
+        self.core = self.status = core
         self.request_turn: Callable[[int], None] = lambda delay_ms: None
         self._replica: Replica
         self._in_flight: defaultdict[int, dict[int, Proposal]] = defaultdict(dict)
