@@ -32,7 +32,7 @@ class OpenedMember:
     log: LogWriter | None
     recent_log: Log | None
 
-    def facts(self) -> dict[str, object]:
+    def metadata(self) -> dict[str, object]:
         """Return metadata of the engine, to be stored with that of the state machine."""
         return {}
 

@@ -89,7 +89,7 @@ class Persistence:
         self._identity = booted.identity
         self._log = booted.log
         self._store = booted.store
-        self._facts = booted.facts
+        self._metadata = booted.metadata
         self._cut_checked_index = self._counted_index = self._machine.index
         self._grown_bytes = 0
         self._entries_kept = entries_kept
@@ -165,7 +165,7 @@ class Persistence:
             self._on_durable(self._seen_durable)
         self._machine.keyspace.log.free_evicted()
 
-    def save_facts(self) -> None:
+    def save_metadata(self) -> None:
         """Queue metadata for writing that has changed without an entry."""
         self._queue_batch()
 
@@ -176,7 +176,7 @@ class Persistence:
         self._collected_index = machine.index
         self._revisions.append((machine.index, machine.keyspace.revision))
         batch = machine_batch(machine)
-        batch.meta |= self._facts()
+        batch.meta |= self._metadata()
         due_in_ms = self._times_due_ms - machine.clock_ms
         if not 0 < due_in_ms <= TIMES_EVERY_MS or self._is_closed:  # The clock may have gone back.
             self._times_due_ms = machine.clock_ms + TIMES_EVERY_MS
@@ -268,14 +268,14 @@ class Persistence:
         if self._is_released:
             raise StorageClosed("the state database is temporarily unavailable and cannot be saved")
         self._queue_batch()
-        facts = {
+        metadata = {
             "cluster_id": self._identity.cluster_id,
             "saved_ms": time.time_ns() // 1_000_000,
             "saved_revision": self._machine.keyspace.revision,
             # All samples, not the thinned ones: a restore may ask for any moment.
             "times": self._machine.keyspace.times.samples(),
         }
-        return await save_backup(self._store, target, self._write_behind, facts)
+        return await save_backup(self._store, target, self._write_behind, metadata)
 
     async def verify(self) -> None:
         """Raise `StorageError` if the state database is damaged, or cannot be read."""

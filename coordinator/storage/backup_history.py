@@ -77,26 +77,26 @@ def read_history(path: Path) -> BackupHistory:
         StateDamaged: The file is not a backup.
         StorageFailed: It can't be read.
     """
-    facts = select_meta(path)
-    if "keyspace" not in facts:
+    metadata = select_meta(path)
+    if "keyspace" not in metadata:
         raise StateDamaged(f"{path} is not a backup, or is an empty one")
-    revision, compact_revision, _, _, *origin = decode_meta(facts["keyspace"])
-    times = [(int(clock_ms), int(at)) for clock_ms, at in facts.get("times", ())]
+    revision, compact_revision, _, _, *origin = decode_meta(metadata["keyspace"])
+    times = [(int(clock_ms), int(at)) for clock_ms, at in metadata.get("times", ())]
     return BackupHistory(
         path=path,
-        cluster_id=int(facts.get("cluster_id", 0)),
-        saved_ms=int(facts.get("saved_ms", 0)),
+        cluster_id=int(metadata.get("cluster_id", 0)),
+        saved_ms=int(metadata.get("saved_ms", 0)),
         revision=revision,
         compact_revision=max([compact_revision, *origin]),
         times=times,
-        saved_revision=int(facts.get("saved_revision", 0)),
-        first_cluster_id=first_cluster_id(facts),
+        saved_revision=int(metadata.get("saved_revision", 0)),
+        first_cluster_id=first_cluster_id(metadata),
     )
 
 
-def first_cluster_id(facts: dict[str, Any]) -> int:
+def first_cluster_id(metadata: dict[str, Any]) -> int:
     """Return the cluster from which a state descends, given its metadata; 0 if unknown."""
-    return int(facts.get("first_cluster_id") or facts.get("cluster_id", 0))
+    return int(metadata.get("first_cluster_id") or metadata.get("cluster_id", 0))
 
 
 @dataclass

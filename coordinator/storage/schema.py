@@ -68,10 +68,7 @@ meta: Final = Table(
     Column("value", LargeBinary, nullable=False),
     sqlite_with_rowid=False,
 )
-"""Metadata: named values in MessagePack, such as applied_index, revision and chain.
-
-The code that stores, copies and transfers these values calls each of them a *fact*.
-"""
+"""Metadata: named values in MessagePack, such as applied_index, revision and chain."""
 
 
 def _record_table(name: str, key: str, key_type: Any) -> Table:

@@ -111,9 +111,11 @@ class SnapshotInstaller:
             for statement in schema.create_statements():
                 await connection.execute(statement)
             await connection.exec_driver_sql(checksums.ADD_COLUMN)
-            if header.facts:
-                facts = [{"name": name, "value": value} for name, value in header.facts.items()]
-                await connection.execute(insert(schema.meta), facts)
+            if header.metadata:
+                metadata = [
+                    {"name": name, "value": value} for name, value in header.metadata.items()
+                ]
+                await connection.execute(insert(schema.meta), metadata)
         return connection
 
     async def _insert(self, connection: AsyncConnection, part: SnapshotRows) -> None:

@@ -246,7 +246,7 @@ class StateStore:
     async def load_meta(self) -> dict[str, Any]:
         """Return all metadata, except the digests that `verify` compares."""
         rows = await self._fetch(_SELECT_META)
-        return _decode_facts(rows)
+        return _decode_metadata(rows)
 
     async def load_table(self, name: str) -> dict[Any, bytes]:
         """Return a record table, in key order.
@@ -356,8 +356,8 @@ class StateStore:
         is. Later pieces have about `batch_bytes`.
         """
         async with self.snapshot() as connection:
-            facts = await connection.execute(_SELECT_META)
-            yield str(schema.meta.name), [tuple(row) for row in facts]
+            metadata = await connection.execute(_SELECT_META)
+            yield str(schema.meta.name), [tuple(row) for row in metadata]
             table = schema.stored_versions
             async for rows in stream_rows(connection, table, batch_bytes=batch_bytes):
                 yield str(table.name), checksums.verified(rows)
@@ -405,8 +405,8 @@ class StateStore:
         self._require_open()
         records: dict[str, tables.Records] = dict(batch.tables)
         if batch.meta:
-            facts = {name: encode_meta(value) for name, value in batch.meta.items()}
-            records[str(schema.meta.name)] = facts
+            metadata = {name: encode_meta(value) for name, value in batch.meta.items()}
+            records[str(schema.meta.name)] = metadata
         statements = list(_statements(batch, records))
         index = batch.meta.get("applied_index", self.durable_index)
         assert isinstance(index, int)
@@ -427,8 +427,8 @@ class StateStore:
                 try:
                     previous, self._digests = self._digests, None
                     digests = await tables.updated_digests(self._writer, previous, records, index)
-                    fact = {tables.DIGESTS_FACT: encode_meta(digests)}
-                    statements += tables.statements(str(schema.meta.name), fact)
+                    value = {tables.DIGESTS_NAME: encode_meta(digests)}
+                    statements += tables.statements(str(schema.meta.name), value)
                     # Use the driver directly: SQLAlchemy would copy every row on the event loop.
                     for statement, rows in statements:
                         await driver.executemany(statement, rows)
@@ -583,20 +583,20 @@ def select_meta(path: Path) -> dict[str, Any]:
     """
     with sqlite_errors(f"reading {path}"), connect_blocking(path, is_immutable=True) as connection:
         rows = connection.execute(_SELECT_META).all()
-    return _decode_facts(rows)
+    return _decode_metadata(rows)
 
 
-def applied_index_of(facts: Mapping[str, Any], path: Path) -> int:
+def applied_index_of(metadata: Mapping[str, Any], path: Path) -> int:
     """Return the applied index in a database's metadata; raise `StateDamaged` if it is invalid."""
-    index = facts.get("applied_index", 0)
+    index = metadata.get("applied_index", 0)
     if not isinstance(index, int):
         raise StateDamaged(f"{path} has an invalid applied index: {index!r}")
     return index
 
 
-def _decode_facts(rows: Iterable[Sequence[Any]]) -> dict[str, Any]:
+def _decode_metadata(rows: Iterable[Sequence[Any]]) -> dict[str, Any]:
     try:
-        return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_FACT}
+        return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_NAME}
     except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
         raise MetadataDamaged(
             f"the state database is damaged: its metadata is unreadable: {error}; {REMEDY}"

@@ -30,12 +30,12 @@ class SnapshotHeader(msgspec.Struct, array_like=True, tag=0, frozen=True):
     """Schema revision of the sender."""
     columns: dict[str, list[str]]
     """The tables that follow, each with its columns in the order of the rows."""
-    facts: dict[str, bytes]
-    """The named values of the metadata (`schema.meta`), still encoded; `fact` decodes one."""
+    metadata: dict[str, bytes]
+    """The named values of the metadata (`schema.meta`), still encoded; `value` decodes one."""
 
-    def fact(self, name: str) -> Any:
+    def value(self, name: str) -> Any:
         """Return a metadata value, such as "applied_index"; None if the snapshot has none."""
-        raw = self.facts.get(name)
+        raw = self.metadata.get(name)
         return None if raw is None else decode_meta(raw)
 
 
@@ -90,9 +90,9 @@ def _columns() -> dict[str, list[str]]:
     return {str(table.name): [str(name) for name in table.columns.keys()] for table in tables}
 
 
-def _header_of(facts: dict[str, bytes]) -> SnapshotHeader:
-    format = int(decode_meta(facts["format"])) if "format" in facts else 1
-    return SnapshotHeader(format, schema.SCHEMA_HEAD, _columns(), facts)
+def _header_of(metadata: dict[str, bytes]) -> SnapshotHeader:
+    format = int(decode_meta(metadata["format"])) if "format" in metadata else 1
+    return SnapshotHeader(format, schema.SCHEMA_HEAD, _columns(), metadata)
 
 
 def read_header(chunk: bytes) -> SnapshotHeader:

@@ -6,8 +6,6 @@ that it writes and replaces. All digests are stored as one metadata value, in th
 That value names the applied index that it belongs to. An older release, which does not know the
 digests, leaves them as they were; they are then stale and ignored. Such a release changes other
 metadata along with the applied index, so if only the index differs, the disk has altered it.
-
-A *fact* is one named value of the metadata; see `schema.meta`.
 """
 
 from __future__ import annotations
@@ -35,7 +33,7 @@ if TYPE_CHECKING:
     Records = Mapping[Any, bytes | None]
     """Key → new value of a record, or None to delete it."""
 
-DIGESTS_FACT: Final = "records"
+DIGESTS_NAME: Final = "records"
 """The name of the metadata value that holds the digests."""
 
 DIGEST_READ_BYTES: Final = 1 << 20
@@ -45,7 +43,7 @@ _KEYS_PER_QUERY: Final = 400
 _MASK: Final = (1 << 64) - 1
 _META: Final = str(schema.meta.name)
 _INDEX: Final = "applied_index"
-_FACTS: Final = select(schema.meta).where(schema.meta.c.name.in_([_INDEX, DIGESTS_FACT]))
+_DIGEST_METADATA: Final = select(schema.meta).where(schema.meta.c.name.in_([_INDEX, DIGESTS_NAME]))
 _TABLE_NAMES: Final = "SELECT name FROM sqlite_master WHERE type = 'table'"
 _TABLES: Final = {**schema.RECORD_TABLES, _META: schema.meta}
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -128,36 +126,36 @@ async def verify(connection: AsyncConnection, path: Path) -> None:
         MetadataDamaged: Metadata was altered.
         StateDamaged: Records were altered.
     """
-    facts = await _read_facts(connection)
-    if DIGESTS_FACT not in facts:
+    metadata = await _read_metadata(connection)
+    if DIGESTS_NAME not in metadata:
         return
     found = {_META: await _table_digest(connection, _META)}
     for name in schema.RECORD_TABLES:
         with suppress(StateDamaged):
             found[name] = await _table_digest(connection, name)
-    _compare(path, facts, found)
+    _compare(path, metadata, found)
 
 
 def verify_blocking(connection: Connection, path: Path) -> None:
     """Like `verify`, for a database that is not open. It may have an earlier schema."""
-    facts = {row.name: row.value for row in connection.execute(_FACTS)}
-    if DIGESTS_FACT not in facts:
+    metadata = {row.name: row.value for row in connection.execute(_DIGEST_METADATA)}
+    if DIGESTS_NAME not in metadata:
         return
     found = dict.fromkeys(_TABLES, 0)
     for name in found.keys() & connection.exec_driver_sql(_TABLE_NAMES).scalars():
         for row in connection.exec_driver_sql(select_sql(_TABLES[name])):
             found[name] = (found[name] + _sum(name, [row])) & _MASK
-    _compare(path, facts, found)
+    _compare(path, metadata, found)
 
 
-def _compare(path: Path, facts: Mapping[str, bytes], found: Mapping[str, int]) -> None:
+def _compare(path: Path, metadata: Mapping[str, bytes], found: Mapping[str, int]) -> None:
     """Compare the digests of the readable tables with the stored ones."""
-    stored = _decode(facts[DIGESTS_FACT])
-    is_current = _is_current(stored, facts)
+    stored = _decode(metadata[DIGESTS_NAME])
+    is_current = _is_current(stored, metadata)
     if _META in stored.tables:
         is_intact = found[_META] == stored.tables[_META]
         # Stale digests must not match: if they do, only the index has changed (see the module).
-        if is_intact != is_current or (_INDEX not in facts and stored.index):
+        if is_intact != is_current or (_INDEX not in metadata and stored.index):
             raise MetadataDamaged(
                 f"{path} is damaged: its metadata does not match its checksum; {REMEDY}"
             )
@@ -171,38 +169,38 @@ def _compare(path: Path, facts: Mapping[str, bytes], found: Mapping[str, int]) -
         raise StateDamaged(f"{path} is damaged: the records in {names} were altered; {REMEDY}")
 
 
-def set_facts(connection: Connection, facts: Mapping[str, bytes]) -> None:
+def set_metadata(connection: Connection, metadata: Mapping[str, bytes]) -> None:
     """Set metadata in a database that is not open elsewhere, within the caller's transaction."""
     stored = {row.name: row.value for row in connection.execute(select(schema.meta))}
-    if DIGESTS_FACT in stored:
-        digests = _decode(stored[DIGESTS_FACT])
-        replaced = [(name, stored[name]) for name in facts if name in stored]
-        changed = _changed(digests.tables, {_META: facts}, {_META: replaced})
-        facts = {**facts, DIGESTS_FACT: _encode(Digests(digests.index, changed))}
-    for statement, rows in statements(_META, facts):
+    if DIGESTS_NAME in stored:
+        digests = _decode(stored[DIGESTS_NAME])
+        replaced = [(name, stored[name]) for name in metadata if name in stored]
+        changed = _changed(digests.tables, {_META: metadata}, {_META: replaced})
+        metadata = {**metadata, DIGESTS_NAME: _encode(Digests(digests.index, changed))}
+    for statement, rows in statements(_META, metadata):
         connection.exec_driver_sql(statement, rows)
 
 
 async def _stored(connection: AsyncConnection) -> Digests | None:
     """Return the stored digests; None if they are missing or stale."""
-    facts = await _read_facts(connection)
-    if DIGESTS_FACT not in facts:
+    metadata = await _read_metadata(connection)
+    if DIGESTS_NAME not in metadata:
         return None
-    digests = _decode(facts[DIGESTS_FACT])
-    return digests if _is_current(digests, facts) else None
+    digests = _decode(metadata[DIGESTS_NAME])
+    return digests if _is_current(digests, metadata) else None
 
 
-async def _read_facts(connection: AsyncConnection) -> dict[str, bytes]:
-    return {row.name: row.value for row in await connection.execute(_FACTS)}
+async def _read_metadata(connection: AsyncConnection) -> dict[str, bytes]:
+    return {row.name: row.value for row in await connection.execute(_DIGEST_METADATA)}
 
 
-def _is_current(digests: Digests, facts: Mapping[str, bytes]) -> bool:
-    return _encode(digests.index) == facts.get(_INDEX, _encode(0))
+def _is_current(digests: Digests, metadata: Mapping[str, bytes]) -> bool:
+    return _encode(digests.index) == metadata.get(_INDEX, _encode(0))
 
 
-def _decode(fact: bytes) -> Digests:
+def _decode(value: bytes) -> Digests:
     try:
-        return msgspec.msgpack.decode(fact, type=Digests)
+        return msgspec.msgpack.decode(value, type=Digests)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise StateDamaged(
             f"the state database is damaged: its digests are unreadable: {error}; {REMEDY}"
@@ -228,6 +226,6 @@ def _changed(
 
 def _sum(name: str, rows: Iterable[Sequence[Any]]) -> int:
     if name == _META:
-        rows = [row for row in rows if row[0] not in (DIGESTS_FACT, _INDEX)]
+        rows = [row for row in rows if row[0] not in (DIGESTS_NAME, _INDEX)]
     digests = [blake2b(_encode((key, data)), digest_size=8).digest() for key, data in rows]
     return sum([int.from_bytes(digest) for digest in digests])

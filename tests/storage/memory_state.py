@@ -254,7 +254,7 @@ class MemoryInstaller(SnapshotInstaller):
         self._require_disk()
         if isinstance(part, SnapshotHeader):
             self._database.beside = None
-            self._rows.meta = dict(part.facts)
+            self._rows.meta = dict(part.metadata)
         elif part is not None:
             self._add_rows(part)
 

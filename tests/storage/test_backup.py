@@ -230,7 +230,7 @@ async def test_truncated_or_extended_backup_is_refused(backup: Path, tmp_path: P
 
 async def test_metadata_is_added_to_the_backup(store: StateStore, tmp_path: Path):
     """A backup may hold more metadata than its database, such as the cluster it belongs to."""
-    status = await save_backup(store, tmp_path / "b.db", facts={"cluster_id": 99})
+    status = await save_backup(store, tmp_path / "b.db", metadata={"cluster_id": 99})
     assert status.cluster_id == 99
     assert (await store.load_meta())["cluster_id"] == 77
     restore_backup(tmp_path / "b.db", tmp_path / "restored.db")

@@ -76,7 +76,7 @@ async def index_of(path: Path) -> int:
 async def test_header_identifies_the_state():
     """The first chunk names the applied index and everything else a receiver must know first."""
     header = read_header((await chunks_of(9))[0])
-    assert (header.fact("applied_index"), header.fact("revision")) == (9, 101)
+    assert (header.value("applied_index"), header.value("revision")) == (9, 101)
     assert (header.format, header.schema) == (1, schema.SCHEMA_HEAD)
     assert set(header.columns) == {"versions", *schema.RECORD_TABLES}
 
@@ -211,7 +211,7 @@ async def test_recorded_installation_replaces_the_database(state_path: Path):
     """Once the log records the installation, the received database replaces the old one."""
     assert not finish_install(state_path, None)
     received = await receive(state_path, await chunks_of(9))
-    assert received.fact("applied_index") == 9
+    assert received.value("applied_index") == 9
     assert names(state_path.parent) == ["state.db", "state.db.install"]
     assert stat.S_IMODE(os.stat(f"{state_path}.install").st_mode) == 0o600
     assert finish_install(state_path, 9)

@@ -228,9 +228,9 @@ async def test_snapshot_makes_an_equal_database(bench: Bench):
     installer = bench.installer()
     await receive(installer, chunks)
     assert installer.header is not None
-    assert installer.header.fact("applied_index") == 9
-    assert installer.header.fact("chain") == b"\x07"
-    assert installer.header.fact("nothing") is None
+    assert installer.header.value("applied_index") == 9
+    assert installer.header.value("chain") == b"\x07"
+    assert installer.header.value("nothing") is None
     assert await bench.install(9)
     assert bench.store.durable_index == 9
     assert await all_versions(bench.store) == [row(n, size=80) for n in range(2, 500)]

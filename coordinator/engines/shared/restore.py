@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from coordinator.engines.shared import streams
-from coordinator.engines.shared.core.batch import LogPlace, facts_of
+from coordinator.engines.shared.core.batch import LogPlace, metadata_of
 from coordinator.engines.shared.retry import LogRetry
 from coordinator.node.cluster_view import LogUnusable
 from coordinator.node.snapshots.restore import Restored, prepare_new_cluster, write_first_state
@@ -59,7 +59,7 @@ async def restore_log(
             _require_empty(await retry.call(log.end), await retry.call(log.snapshot))
             machine, sessions_ended = await prepare_new_cluster(store, domains, (), (), revision)
             place = LogPlace(index=machine.index, term=machine.term)
-            await write_first_state(store, machine, cluster_id, facts_of(place))
+            await write_first_state(store, machine, cluster_id, metadata_of(place))
             name = f"restored-{draw.getrandbits(62):x}"
             async with aclosing(read_snapshot(store)) as chunks:
                 saved, _ = await streams.save(log, name, chunks, retry)

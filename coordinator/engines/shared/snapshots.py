@@ -68,8 +68,8 @@ CONFIRM_SECONDS: Final = 30.0
 POLL_SECONDS: Final = 0.1
 
 
-class SnapshotFacts(msgspec.Struct):
-    """The `SnapshotManifest.facts` of a snapshot in etcd; releases before 0.6.0 leave them empty.
+class SnapshotDetails(msgspec.Struct):
+    """The `SnapshotManifest.metadata` of a snapshot in etcd; releases before 0.6.0 leave it empty.
 
     Attributes:
         written_ms: Its writer's wall clock; the next replica on duty counts the pause from it.
@@ -168,8 +168,8 @@ class SnapshotWriter:
             batches = position - self._saved_position
             self._grown_bytes = self._grown_bytes * (position - current.position) // batches
             self._saved_position = current.position
-        if current.facts:
-            written_ms = msgspec.json.decode(current.facts, type=SnapshotFacts).written_ms
+        if current.metadata:
+            written_ms = msgspec.json.decode(current.metadata, type=SnapshotDetails).written_ms
             age_ms = max(self._wall_ms() - written_ms, 0)  # The writer's clock may be ahead.
             until_ms = self._replica.now_ms + etcd_pause_ms(current.nbytes) - age_ms
             self._paced_until_ms = max(self._paced_until_ms, until_ms)
@@ -204,8 +204,8 @@ class SnapshotWriter:
             stream = self._metered(chunks) if self._is_paced else chunks
             saved, header = await streams.save(log, name, stream, retry)
         if self._is_paced:
-            facts = msgspec.json.encode(SnapshotFacts(self._wall_ms()))
-            saved = msgspec.structs.replace(saved, facts=facts)
+            metadata = msgspec.json.encode(SnapshotDetails(self._wall_ms()))
+            saved = msgspec.structs.replace(saved, metadata=metadata)
         index = streams.applied_index(header)
         is_published = (
             await self._is_confirmed(index)

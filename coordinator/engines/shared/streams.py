@@ -61,7 +61,7 @@ async def save(
     if buffer:
         await write(bytes(buffer))
     assert header is not None, "a stream begins with its header"
-    position = place_of({fact: header.fact(fact) for fact in header.facts}).position
+    position = place_of({name: header.value(name) for name in header.metadata}).position
     return SnapshotManifest(name, position, pieces, nbytes, digest.digest()), header
 
 
@@ -104,7 +104,7 @@ async def load(
 def applied_index(header: SnapshotHeader | None) -> int:
     """Return the applied index of a snapshot whose header has been read."""
     assert header is not None
-    return int(header.fact("applied_index"))
+    return int(header.value("applied_index"))
 
 
 def _pop_chunks(buffer: bytearray) -> list[bytes]:

@@ -43,8 +43,8 @@ async def salvage_backup(data_dir: Path, target: Path, domains: Sequence[Domain]
                 raise StateDamaged(
                     f"the state in {data_dir} differs from the majority's: use another member"
                 )
-            facts = await asyncio.to_thread(_cluster_facts, data_dir)
-            return await save_backup(store, target, facts=facts)
+            metadata = await asyncio.to_thread(_cluster_metadata, data_dir)
+            return await save_backup(store, target, metadata=metadata)
 
 
 async def _give_up_damaged_history(path: Path) -> None:
@@ -66,7 +66,7 @@ async def _give_up_damaged_history(path: Path) -> None:
     await asyncio.to_thread(checksums.discard, path)
 
 
-def _cluster_facts(data_dir: Path) -> dict[str, object]:
+def _cluster_metadata(data_dir: Path) -> dict[str, object]:
     """Return the cluster id, which relates later backups to earlier ones, unless it is lost too."""
     path = data_dir / "log" / "identity"
     decoded = decode_identity(path, path.read_bytes()) if path.exists() else None

@@ -362,7 +362,7 @@ class _PendingSnapshot:
         assert self._installer is not None
         header = self._installer.header
         if header is not None:
-            index = header.fact("applied_index")
+            index = header.value("applied_index")
             if not isinstance(index, int) or index <= self._receiver._applied_index():
                 raise StorageError(f"the snapshot is not needed: index {index} is already applied")
 

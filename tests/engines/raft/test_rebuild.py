@@ -125,7 +125,7 @@ async def test_a_rebuild_survives_a_crash_at_any_step(
     knows that it has diverged."""
     target, leader = await follower_of(tmp_path / "first", kind)
     target.machine.mark_damaged()
-    target.persistence.save_facts()
+    target.persistence.save_metadata()
     await target.persistence.flush()
     owner = target.booted.directory if step in ("finish_install", "open_state") else None
     with monkeypatch.context() as patch:

@@ -6,7 +6,7 @@ from typing import Any
 
 from coordinator.all_domains import DOMAINS
 from coordinator.engines.shared.core.appending import AppendBatch
-from coordinator.engines.shared.core.batch import LogPlace, facts_of, place_of
+from coordinator.engines.shared.core.batch import LogPlace, metadata_of, place_of
 from coordinator.engines.shared.core.ports import Appended, LogError, LogUnreachable
 from coordinator.engines.shared.core.sequencer import SharedSequencer, begin
 from coordinator.node.persistence import machine_batch
@@ -64,7 +64,7 @@ class HandReplica:
     def save(self) -> None:
         """Bring the database up to date."""
         batch = machine_batch(self.machine)
-        batch.meta |= facts_of(self.sequencer.place)
+        batch.meta |= metadata_of(self.sequencer.place)
         self.database.write(batch)
 
     # ------------------------------------------------------------ turns

@@ -68,7 +68,7 @@ async def recovered_elsewhere(folder: Path) -> Path:
 def as_of_earlier_release(data: Path) -> None:
     """Remove the record of a recovery, and the digests that would reveal that."""
     with closing(sqlite3.connect(data / "state.db")) as database, database:
-        database.execute("DELETE FROM meta WHERE name IN ('is_forced', ?)", [tables.DIGESTS_FACT])
+        database.execute("DELETE FROM meta WHERE name IN ('is_forced', ?)", [tables.DIGESTS_NAME])
 
 
 @pytest.mark.parametrize("is_old", [False, True])

@@ -118,7 +118,7 @@ async def test_a_snapshot_covers_the_requested_index(source: Target):
     assert await done
     assert network.heads == [request(source, 5)]
     header = read_header(network.chunks[5][0])
-    assert header.fact("applied_index") == index
+    assert header.value("applied_index") == index
     await until_idle(sender)
     assert sender.sending_to == []
     assert source.persistence._pins == {}

@@ -12,7 +12,7 @@ from coordinator.all_domains import DOMAINS
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.shared.cluster_view import PUBLISH_MS
 from coordinator.engines.shared.core.appending import AppendBatch
-from coordinator.engines.shared.core.batch import PLACE, LogPlace, facts_of, place_of
+from coordinator.engines.shared.core.batch import PLACE, LogPlace, metadata_of, place_of
 from coordinator.engines.shared.core.ports import (
     Appended,
     LogError,
@@ -171,21 +171,21 @@ class SharedNode:
                 await installer.write(piece)
             else:
                 header = await installer.finish()
-                assert self._database.finish_install(header.fact("applied_index"))
+                assert self._database.finish_install(header.value("applied_index"))
                 return
             await asyncio.sleep(0.05)
 
     def save(self) -> None:
         """Bring the state database up to date."""
         batch = machine_batch(self.machine)
-        batch.meta |= facts_of(self.sequencer.place)
+        batch.meta |= metadata_of(self.sequencer.place)
         self._database.write(batch)
 
     async def save_snapshot(self) -> bool:
         """Put the state into the log, and trim what it holds; False if that was of no use."""
         self.save()
         pieces = [piece async for piece in read_snapshot(MemoryStateStore(self._database))]
-        place = place_of({PLACE: read_header(pieces[0]).fact(PLACE)})
+        place = place_of({PLACE: read_header(pieces[0]).value(PLACE)})
         former = await self.log.snapshot()
         if former is not None and former.position >= place.position:
             return False

@@ -90,11 +90,13 @@ def decode_batch(data: bytes) -> BatchContents:
         raise LogRefused(f"the shared log contains an unreadable batch: {error}") from error
 
 
-def facts_of(place: LogPlace) -> dict[str, object]:
+def metadata_of(place: LogPlace) -> dict[str, object]:
     """Return a place as metadata for the state database, to be added to `Machine.meta`."""
     return {PLACE: msgspec.msgpack.encode(place)}
 
 
-def place_of(facts: dict[str, Any]) -> LogPlace:
+def place_of(metadata: dict[str, Any]) -> LogPlace:
     """Return the place in a database's or snapshot's metadata; the log's start if it has none."""
-    return msgspec.msgpack.decode(facts[PLACE], type=LogPlace) if PLACE in facts else LogPlace()
+    return (
+        msgspec.msgpack.decode(metadata[PLACE], type=LogPlace) if PLACE in metadata else LogPlace()
+    )

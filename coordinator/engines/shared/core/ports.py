@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from coordinator.wire.command import FIRST_TIMELINE
 
@@ -98,7 +98,7 @@ class SnapshotManifest(Struct, frozen=True):
         pieces: How many pieces it has.
         nbytes: Their total size.
         sha256: Digest of the concatenated pieces.
-        facts: Opaque metadata from its writer, for its readers.
+        metadata: Opaque metadata from its writer, for its readers.
     """
 
     name: str
@@ -106,7 +106,7 @@ class SnapshotManifest(Struct, frozen=True):
     pieces: int
     nbytes: int
     sha256: bytes
-    facts: bytes = b""
+    metadata: bytes = field(default=b"", name="facts")  # Manifests are stored with this name.
 
 
 class SharedLog(Protocol):

@@ -99,7 +99,7 @@ class SharedSequencer:
 
     Attributes:
         place: How far the applied state has read the log. Stored with the state and in snapshots,
-            by `coordinator.engines.shared.core.batch.facts_of`.
+            by `coordinator.engines.shared.core.batch.metadata_of`.
         on_message: Called with the writer's id for each message that another replica writes while
             this one is caught up.
         on_batch: Likewise for each batch, before its messages.
