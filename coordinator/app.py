@@ -94,7 +94,9 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     Returns:
         The application; ``state.serving`` holds the state that connections share.
     """
-    node.on_tick += [domain.duty(node) for domain in domains if domain.duty is not None]
+    node.on_tick += [
+        domain.leader_task(node) for domain in domains if domain.leader_task is not None
+    ]
     limits = limits or limits_of(node.config)
     connection_slots = ConnectionSlots(limits, Quotas(node, limits))
     authenticator = Authenticator(node)

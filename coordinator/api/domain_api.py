@@ -27,8 +27,8 @@ class DomainApi:
     """A domain's operations by request type, and its hooks into the member.
 
     Attributes:
-        duty: The domain's background work, such as proposing what is due. Given the member, it
-            returns a function that is called several times a second. It reports a record that
+        leader_task: The domain's background work, such as proposing what is due. Given the member,
+            it returns a function that is called several times a second. It reports a record that
             makes it raise to `Node.containment`, and continues with the next one.
         other_routes: HTTP routes that are written by hand.
         tallies: Factories of the tallies that count its records for metrics.
@@ -42,7 +42,7 @@ class DomainApi:
 
     domain: Domain
     operations: Mapping[type[Any], Operation]
-    duty: Callable[[Node], Callable[[], None]] | None = None
+    leader_task: Callable[[Node], Callable[[], None]] | None = None
     other_routes: Sequence[APIRouter] = ()
     tallies: Sequence[Callable[[], Tally]] = ()
     searchable_kinds: Sequence[str] = ()

@@ -186,20 +186,20 @@ class SmallNode:
 
 
 class SmallLeader(SmallNode):
-    """A member that leads, with clocks that a test moves, and the duty of one domain.
+    """A member that leads, with clocks that a test moves, and the leader task of one domain.
 
     Attributes:
         loses: Whether what it proposes gets lost.
     """
 
-    def __init__(self, duty: Callable[[Any], Any]) -> None:
+    def __init__(self, leader_task: Callable[[Any], Any]) -> None:
         super().__init__()
         self.replica = SimpleNamespace(
             is_leader=True, now_ms=0, wall_ms=BEGIN_MS, propose_internal=self._propose_internal
         )
         self.proposed = 0
         self.loses = False
-        self.duty = duty(self)
+        self.leader_task = leader_task(self)
 
     def _propose_internal(
         self, body: Any, cause: str, done: Callable[[Any], None] | None = None
@@ -214,7 +214,7 @@ class SmallLeader(SmallNode):
         """Let time pass, and the wall clock jump."""
         self.replica.now_ms += ms
         self.replica.wall_ms += ms + jump_ms
-        self.duty.tick()
+        self.leader_task.tick()
 
 
 class TestedConnection(Connection):

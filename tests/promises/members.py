@@ -54,7 +54,7 @@ class OneMember(SteppedMember):
         return self.machine.keyspace
 
     def add_duty(self, kind: Callable[[Any], Any]) -> None:
-        """Run a domain's duty whenever time has passed."""
+        """Run a domain's leader task whenever time has passed."""
         self._duty_kinds.append(kind)
         self._duties.append(kind(self))
 
@@ -62,8 +62,8 @@ class OneMember(SteppedMember):
         """Let time pass."""
         super().advance(ms, settles=settles)
         self.elapsed_ms += ms
-        for duty in self._duties:
-            duty.tick()
+        for leader_task in self._duties:
+            leader_task.tick()
             self.settle()
 
     def shift_clock(self, ms: int) -> None:

@@ -13,7 +13,7 @@ from coordinator.all_domains import DOMAINS
 from coordinator.config import Config, ConfigError
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.topics.planned.due_messages import DueMessages
-from coordinator.domains.topics.quotas.duty import QuotaDuty
+from coordinator.domains.topics.quotas.leader_task import QuotaTask
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram
 from coordinator.node.cluster_view import MembershipEnded
@@ -281,7 +281,7 @@ class Cluster:
             Refills(node).tick,
             Prober(node, self.ports.ask).tick,
             DueMessages(node).tick,
-            QuotaDuty(node).tick,
+            QuotaTask(node).tick,
         ]
         return node
 

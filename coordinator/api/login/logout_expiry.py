@@ -1,4 +1,4 @@
-"""The leader's duty to remove the logouts whose tokens have expired."""
+"""The leader task that removes the logouts whose tokens have expired."""
 
 from __future__ import annotations
 

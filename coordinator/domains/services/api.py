@@ -130,7 +130,7 @@ async def _serve_owner(connection: Connection, id: int, request: ServiceOwner) -
     connection.answer(id, connection.node.revision, owner)
 
 
-def _duty(node: Node) -> Callable[[], None]:
+def _leader_task(node: Node) -> Callable[[], None]:
     networks = networks_of(node.config.probe_networks)
     if not networks:
         return Prober(node, None).tick
@@ -263,7 +263,7 @@ API = DomainApi(
             ),
         ),
     },
-    _duty,
+    _leader_task,
     (targets.router, heartbeats.router),
     tallies=(ServiceTally,),
     searchable_kinds=("instance",),

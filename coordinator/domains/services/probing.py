@@ -1,4 +1,4 @@
-"""The leader's duty for services: it probes the instances that have a probe.
+"""The leader task for services: it probes the instances that have a probe.
 
 The leader does it because only it can propose the results, and because it is replaced within
 seconds if it fails. Only changes of status reach the log, so no status changes without a leader.
@@ -19,7 +19,7 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Final
 from zlib import crc32
 
-from coordinator.api.duties import RETRY_MS, RangeScan, is_on_duty
+from coordinator.api.leader_tasks import RETRY_MS, RangeScan, is_current_leader
 from coordinator.api.reading import NowView
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import ServiceProbed, record_probe
@@ -83,7 +83,7 @@ class Prober:
 
     def tick(self) -> None:
         """Start the probes that are due; to be called often."""
-        leads = is_on_duty(self._node)
+        leads = is_current_leader(self._node)
         if leads != self._is_leading:
             self._is_leading = leads
             self._reset()

@@ -112,7 +112,7 @@ API = DomainApi(
         LimitList: LIMITS.list_held("List the rate limits in use"),
         LimitGet: LIMITS.get("Read a rate limit: rate, batches and queue"),
     },
-    duty=lambda node: Refills(node).tick,
+    leader_task=lambda node: Refills(node).tick,
     tallies=(partial(GrantTally, "limits"),),
     searchable_kinds=("limit",),
 )

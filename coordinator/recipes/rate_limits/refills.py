@@ -1,4 +1,4 @@
-"""The leader's duty for rate limits: it proposes refills, but only useful ones.
+"""The leader task for rate limits: it proposes refills, but only useful ones.
 
 No entry is made for a limit that nobody uses, nor for one that has enough for all requests.
 
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.duties import RangeScan, is_on_duty
+from coordinator.api.leader_tasks import RangeScan, is_current_leader
 from coordinator.api.reading import NowView
 from coordinator.recipes.rate_limits.budgets import (
     BUDGETS,
@@ -57,7 +57,7 @@ class Refills:
     def tick(self) -> None:
         """Check the limits that are marked for a refill; to be called often."""
         node, replica = self._node, self._node.replica
-        if not is_on_duty(node):
+        if not is_current_leader(node):
             self._proposed_ms = {}
             self._term, self._inherited_timers = 0, []
             return

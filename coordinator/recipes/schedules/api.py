@@ -194,7 +194,7 @@ API = DomainApi(
             ),
         ),
     },
-    duty=lambda node: DueRuns(node).tick,
+    leader_task=lambda node: DueRuns(node).tick,
     tallies=(partial(GrantTally, "schedules", has_queues=False), ScheduleTally),
     searchable_kinds=("schedule",),
     events=EVENTS,

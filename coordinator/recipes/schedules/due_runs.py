@@ -1,4 +1,4 @@
-"""The leader's duty for schedules: it proposes the planned times that have come.
+"""The leader task for schedules: it proposes the planned times that have come.
 
 It finds them by their ``due`` keys. A new leader, or one whose clock is set back, also checks the
 next planned time of every schedule: one that was planned by a clock that was ahead would not run
@@ -19,7 +19,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.duties import RETRY_MS, RangeScan, WallClockMonitor, is_on_duty
+from coordinator.api.leader_tasks import RETRY_MS, RangeScan, WallClockMonitor, is_current_leader
 from coordinator.api.reading import NowView
 from coordinator.recipes.schedules import model
 from coordinator.recipes.schedules.commands import ScheduleDue, ScheduleMiss
@@ -65,7 +65,7 @@ class DueRuns:
     def tick(self) -> None:
         """Propose what is due; to be called often."""
         node, replica = self._node, self._node.replica
-        if not is_on_duty(node):
+        if not is_current_leader(node):
             self._term = 0
             return
         is_new_term = node.term != self._term

@@ -125,7 +125,7 @@ async def test_any_periodic_callback(rig):
     await rig.assert_reported("", f"The background task {broken.__qualname__}")
 
 
-async def test_the_duty_of_schedules(rig, plant):
+async def test_the_leader_task_of_schedules(rig, plant):
     """Other schedules are planned, and deleting the broken one ends the finding."""
     plant(due_runs, "_schedule_of")
     for name in ("bad", "good"):
@@ -153,7 +153,7 @@ async def test_a_malformed_zone_is_refused(rig, zone):
         await rig.call(ScheduleSet(NS, "a", "0 3 * * *", zone))
 
 
-async def test_the_duty_of_rate_limits(rig, plant):
+async def test_the_leader_task_of_rate_limits(rig, plant):
     """The waiter of another limit is still served."""
     plant(Refills, "_needs_refill")
     session = await rig.session()

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from coordinator.api.duties import RETRY_MS
+from coordinator.api.leader_tasks import RETRY_MS
 from coordinator.domains.services import model
 from coordinator.domains.services.probing import PROBES_PER_LANE, Prober
 from coordinator_sdk.probes import Grpc, Http, Https, Tcp
@@ -110,7 +110,7 @@ async def test_a_new_leader_that_also_sees_a_failure_writes_nothing(leader: Lead
     leader.register("a", *["down"] * 4, failures=1)
     await leader.wait(0)
     assert leader.proposed == 1
-    leader.name, leader.duty = "successor", Prober(leader, leader._ask)  # type: ignore[arg-type]
+    leader.name, leader.leader_task = "successor", Prober(leader, leader._ask)  # type: ignore[arg-type]
     while leader.answers["a"]:
         await leader.wait(EVERY_MS)
     assert (leader.proposed, leader.status("a")) == (1, ("critical", f"down{PROBER}"))

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.duties import RETRY_MS
+from coordinator.api.leader_tasks import RETRY_MS
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
 from coordinator.domains.topics.planned.commands import DUE_PER_ENTRY
@@ -75,7 +75,7 @@ def test_another_leader_publishes_on_time(leader: Leader) -> None:
     leader.plan(delay_ms=HOUR_MS)
     leader.tick(HOUR_MS - 1000)
     node: Any = leader
-    leader.duty = DueMessages(node)
+    leader.leader_task = DueMessages(node)
     leader.tick()
     leader.tick(999)
     assert leader.published == 0
@@ -137,7 +137,7 @@ def test_a_clock_that_was_ahead_delays_nothing(leader: Leader, is_new: bool) -> 
     leader.plan(delay_ms=200 * HOUR_MS)
     if is_new:
         node: Any = leader
-        leader.duty = DueMessages(node)
+        leader.leader_task = DueMessages(node)
     leader.tick(jump_ms=-1000 * HOUR_MS)
     leader.tick(1)
     leader.tick(200 * HOUR_MS - 1)

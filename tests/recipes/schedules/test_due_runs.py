@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.duties import RETRY_MS
+from coordinator.api.leader_tasks import RETRY_MS
 from coordinator.recipes.schedules import model
 from coordinator.recipes.schedules.due_runs import DUE_PER_TICK, DueRuns
 from coordinator.recipes.schedules.totals import ScheduleTally
@@ -136,7 +136,7 @@ def test_a_clock_that_was_ahead_does_not_stall_a_schedule(leader: Leader, is_new
     assert leader.schedule.next_ms > BEGIN_MS + 1000 * HOUR_MS
     if is_new:
         node: Any = leader
-        leader.duty = DueRuns(node)
+        leader.leader_task = DueRuns(node)
     leader.tick(jump_ms=-1000 * HOUR_MS)
     assert leader.schedule.next_ms == BEGIN_MS + 3 * 60_000
     leader.tick(60_000)

@@ -1,10 +1,10 @@
-"""The leader's duty for planned messages: it proposes to publish those that are due."""
+"""The leader task for planned messages: it proposes to publish those that are due."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.duties import RETRY_MS, WallClockMonitor, is_on_duty
+from coordinator.api.leader_tasks import RETRY_MS, WallClockMonitor, is_current_leader
 from coordinator.api.reading import NowView
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.commands import (
@@ -51,7 +51,7 @@ class DueMessages:
     def tick(self) -> None:
         """Propose what is due; to be called often."""
         node, replica = self._node, self._node.replica
-        if not is_on_duty(node):
+        if not is_current_leader(node):
             self._term = 0
             return
         now_ms, wall_ms = replica.now_ms, replica.wall_ms

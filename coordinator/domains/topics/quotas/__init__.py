@@ -3,8 +3,9 @@
 docs/adr/0034-messages-under-a-quota.md has the rule and its reasons. A *scope* is the owner of a
 quota: a namespace, or the cluster.
 
-**On the leader**, `duty` runs a `survey` of each scope that is three quarters full, and `policy`
-turns its measurements into `commands`: which topics to cut, and which groups to mark as lagging.
+**On the leader**, `leader_task` runs a `survey` of each scope that is three quarters full, and
+`policy` turns its measurements into `commands`: which topics to cut, and which groups to mark as
+lagging.
 
 **Inside** ``apply``, `admission` refuses a publish for a marked group, and covers the moments in
 which the leader is late. It reads the `records` that the leader has left, and its own topic.

@@ -84,7 +84,7 @@ class _UnappliedBatch(Struct):
 class SharedSequencer:
     """The `coordinator.replica.sequencer.Sequencer` that orders commands by a shared log.
 
-    ``Replica.is_leader`` says whether this replica is on duty, which is what the domains' duties
+    ``Replica.is_leader`` says whether this replica is on duty, which is what the leader tasks
     check. ``status.is_leader`` is always true, because every replica proposes. ``status.lead``
     is this replica, or 0 while the log can't be reached.
 

@@ -35,7 +35,7 @@ class Shop(Billing):
     """Adds shorthands for filling topics.
 
     Attributes:
-        is_leader_prompt: Whether the leader does its duty whenever the usage has changed a little.
+        is_leader_prompt: Whether the leader task runs whenever the usage has changed a little.
     """
 
     def __init__(self) -> None:
@@ -63,12 +63,12 @@ class Shop(Billing):
                 self.lead()
 
     def lead(self) -> None:
-        """Do the leader's duty."""
+        """Do the leader's leader task."""
         for _ in self.leading():
             pass
 
     def leading(self) -> Iterator[None]:
-        """Do the leader's duty in steps."""
+        """Do the leader's leader task in steps."""
         notes, self.state.notes = self.state.notes, {}
         if self.format < features.SHARED_QUOTAS:
             return

@@ -1,4 +1,4 @@
-"""The leader's duty for quotas: it surveys those that are tight, and proposes what follows."""
+"""The leader task for quotas: it surveys those that are tight, and proposes what follows."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.duties import RETRY_MS, is_on_duty
+from coordinator.api.leader_tasks import RETRY_MS, is_current_leader
 from coordinator.api.reading import NowView
 from coordinator.domains.topics.consumers.holding import SlowGroup
 from coordinator.domains.topics.quotas import policy, records
@@ -60,7 +60,7 @@ class _Watch:
     next_ms: int = 0
 
 
-class QuotaDuty:
+class QuotaTask:
     """Fits messages into their quotas, while its member leads.
 
     Args:
@@ -81,9 +81,9 @@ class QuotaDuty:
         self._unchecked: Iterator[str] = iter(())
         self._forwardings: dict[Forwarding, None] = {}
 
-    def _is_on_duty(self) -> bool:
+    def _is_active(self) -> bool:
         node = self._node
-        is_active = is_on_duty(node) and node.machine.format >= features.SHARED_QUOTAS
+        is_active = is_current_leader(node) and node.machine.format >= features.SHARED_QUOTAS
         if self._term != (term := node.term if is_active else 0):
             self._start_over()
             self._term = term
@@ -91,7 +91,7 @@ class QuotaDuty:
 
     def tick(self) -> None:
         """Check the next scopes, since a quota also fills without publishes; to be called often."""
-        if not self._is_on_duty():
+        if not self._is_active():
             return
         scopes = list(islice(self._unchecked, CHECKED_PER_TICK))
         if len(scopes) < CHECKED_PER_TICK:
@@ -101,7 +101,7 @@ class QuotaDuty:
         self._work()
 
     def _on_notes(self, notes: Iterable[Hashable]) -> None:
-        if not self._is_on_duty():
+        if not self._is_active():
             return
         for note in notes:
             if type(note) is Activity:
@@ -150,7 +150,7 @@ class QuotaDuty:
         self._resume()
 
     def _resume(self) -> None:
-        if not self._node.is_stopping and self._is_on_duty():
+        if not self._node.is_stopping and self._is_active():
             self._work()
 
     def _advance(self, scope: str) -> bool:

@@ -1,4 +1,4 @@
-"""Building blocks for the duties of domains: the work that the leader does on every tick."""
+"""Building blocks for leader tasks: a domain's background work, done by the leader on each tick."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SET_BACK_MS: Final = 1000
 """A wall clock that loses more than this against the monotonic clock has been set back."""
 
 
-def is_on_duty(node: Node) -> bool:
+def is_current_leader(node: Node) -> bool:
     """Return whether a member leads, and has applied all entries of earlier leaders."""
     return node.replica.is_leader and node.machine.term == node.term
 
