@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from coordinator.domains.topics.planned.records import Due
+from coordinator.domains.topics.delayed.records import Due
 from coordinator.node.clients.turns import Turns
 from coordinator.node.containment import FAILURES_MAX, TEXT_MAX, Containment, Subject
 from coordinator.recipes.schedules import model as schedules

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
+from coordinator.domains.topics.delayed.commands import DelayedMessagesPublish
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.promises.members import AnyMembers
@@ -33,11 +33,11 @@ def test_a_message_with_an_id_is_published_once(member: AnyMembers, seed: int):
         if result.sequence:
             assert sequences.setdefault(payload, result.sequence) == result.sequence
         member.advance(rng.randrange(300))
-        member.execute(PlannedMessagesPublish(member.wall_ms))
+        member.execute(DelayedMessagesPublish(member.wall_ms))
         if step % 50 == 49:
             member.restart(saves=step % 100 == 99)
     member.advance(5000)
-    member.execute(PlannedMessagesPublish(member.wall_ms))
+    member.execute(DelayedMessagesPublish(member.wall_ms))
     start, end = model.messages("default", "orders")
     store = member.machine.keyspace.stores[SYSTEM]
     messages = {

@@ -12,7 +12,7 @@ from typing import Any
 from coordinator.all_domains import DOMAINS
 from coordinator.config import Config, ConfigError
 from coordinator.domains.services.probing import Prober
-from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.domains.topics.delayed.due_messages import DueMessages
 from coordinator.domains.topics.quotas.leader_task import QuotaTask
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram

@@ -15,7 +15,7 @@ from coordinator.domains.services import commands as service_commands
 from coordinator.domains.services import model as service_model
 from coordinator.domains.topics.consumers import commands as consumer_commands
 from coordinator.domains.topics.consumers import open_batch, taking
-from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.domains.topics.delayed.due_messages import DueMessages
 from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.engines.raft.exchange import Peers
 from coordinator.engines.raft.forward import Forwarding

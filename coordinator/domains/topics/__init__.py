@@ -16,7 +16,7 @@ is buffered for a slow subscriber. `selection` serves reads without a subscripti
 topics. A subscriber must learn what it has missed, so `traces` summarizes the topics that are gone,
 and `forgotten_gaps` reports them. `lost_messages` does the same after a database failover.
 
-The subpackages build on this. `consumers` shares messages among workers, `planned` publishes them
+The subpackages build on this. `consumers` shares messages among workers, `delayed` publishes them
 later, `retention_rules` sets limits by pattern, and `quotas` fits messages into a quota. `signals`
 uses the names and permissions of topics, but stores nothing.
 """

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model, traces
 from coordinator.domains.topics.consumers import records as consumers
-from coordinator.domains.topics.planned import records as planned
+from coordinator.domains.topics.delayed import records as delayed
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.quotas.kinds import Accounting, objects, overhead, parts, size_with
 from coordinator_sdk.protocol.consumers import (
@@ -40,10 +40,10 @@ def _topic_bytes(record: KeyValue) -> int:
     return 0 if model.decode_topic(record.value).is_deleted else size_with(record, 0)
 
 
-def _planned_bytes(record: KeyValue) -> int:
-    """Count a planned message with the most that publishing makes of it, which is never refused."""
+def _delayed_bytes(record: KeyValue) -> int:
+    """Count a delayed message with the most that publishing makes of it, which is never refused."""
     size = size_with(record, len(record.value) + MESSAGE_HEAD_BYTES_MAX)
-    if planned.decode(record.value).is_named:
+    if delayed.decode(record.value).is_named:
         size += 2 * size_with(record, MESSAGE_HEAD_BYTES_MAX)
     return size
 
@@ -71,7 +71,7 @@ ACCOUNTING: Final = Accounting(
         **dict.fromkeys((traces.KIND, traces.SUMMARIES), overhead("topics")),
         "message": objects("messages"),
         **dict.fromkeys(("id", "recent"), parts("messages")),
-        "planned": objects("planned messages", _planned_bytes),
+        "planned": objects("planned messages", _delayed_bytes),
         "due": overhead("planned messages", namespace_at=6),
         "overdue": overhead("planned messages"),
         "group": objects(consumers.USAGE_KIND, _group_bytes),

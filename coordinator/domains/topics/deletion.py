@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import leftovers, message_ids, model, retention, traces
 from coordinator.domains.topics.consumers import deleted_topics
+from coordinator.domains.topics.delayed import records as delayed_records
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, TopicRecord
-from coordinator.domains.topics.planned import records as planned_records
 from coordinator.wire import features
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ DELETED_KEPT_MS = 86_400_000
 """How long a deleted topic's last sequence is remembered."""
 DELETED_KEPT_BELOW_PERCENT: Final = 50
 """From this share of a limit on, it is not remembered, because no user can free that space."""
-LEFTOVERS: Final = {"planned": planned_records.remove, "recent": message_ids.forget}
+LEFTOVERS: Final = {"planned": delayed_records.remove, "recent": message_ids.forget}
 """The function that deletes each kind of record that a deleted topic leaves behind."""
 
 

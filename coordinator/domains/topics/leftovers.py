@@ -1,6 +1,6 @@
 """Deletes, in slices, the records other than messages that a deleted topic leaves behind. Pure.
 
-These are its planned messages and the ids of its published ones. They count as gone at once: `find`
+These are its delayed messages and the ids of its published ones. They count as gone at once: `find`
 returns nothing that is older than the last deletion of its topic.
 """
 

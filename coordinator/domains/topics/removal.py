@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.planned import records as planned_records
-from coordinator.domains.topics.planned.records import KIND as PLANNED
+from coordinator.domains.topics.delayed import records as delayed_records
+from coordinator.domains.topics.delayed.records import KIND as DELAYED
 from coordinator.domains.topics.retention_rules import idle
 from coordinator.wire import systemkey
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 
 def on_removal(txn: DomainTxn, record: KeyValue) -> None:
-    """Unindex a planned message, stop a topic's timers, and remember the used sequences."""
+    """Unindex a delayed message, stop a topic's timers, and remember the used sequences."""
     namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
     floor_key = model.removed_floor_key(namespace)
-    if kind == PLANNED:
-        planned_records.remove(txn, record)
+    if kind == DELAYED:
+        delayed_records.remove(txn, record)
     elif kind == idle.KIND:
         idle.cancel_timers(txn, namespace, names[0])
     elif kind == "floor":

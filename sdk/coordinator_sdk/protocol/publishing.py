@@ -63,7 +63,7 @@ class PlannedMessage(Struct, array_like=True):
 
 
 class PlannedMessageList(RepeatableRequest["PlannedMessageListResult"], tag="topics.planned"):
-    """List the planned messages, sorted by topic and id."""
+    """List the delayed messages, sorted by topic and id."""
 
     namespace: str
     pattern: str = ">"
@@ -81,7 +81,7 @@ class PlannedMessageListResult(Struct, array_like=True):
 
 
 class PlannedMessageCancel(ChangeRequest[TopicResult], tag="topics.cancel"):
-    """Cancel a planned message."""
+    """Cancel a delayed message."""
 
     namespace: str
     topic: str

@@ -12,7 +12,7 @@ from coordinator.domains.locks.stuck import StuckLocks
 from coordinator.domains.services import probing
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers.feed import FollowedGroup
-from coordinator.domains.topics.planned import commands as planned
+from coordinator.domains.topics.delayed import commands as planned
 from coordinator.domains.topics.totals import TopicTally
 from coordinator.node.faults.serving import Cause
 from coordinator.recipes.rate_limits.refills import Refills

@@ -9,7 +9,7 @@ import pytest
 from coordinator.domains.topics import model
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import holding, records
-from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
+from coordinator.domains.topics.delayed.commands import DelayedMessagesPublish
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Exhausted, TopicFull
@@ -132,12 +132,12 @@ def test_a_planned_message_waits_for_room(machine) -> None:
     publish(machine, 3)
     until_ms = machine.clock_ms + 1000
     for _ in range(3):
-        machine.apply(PlannedMessagesPublish(until_ms))
+        machine.apply(DelayedMessagesPublish(until_ms))
         until_ms += 60_000
     assert kept(machine) == [1, 2, 3]
     settle(machine, take(machine, limit=1).token, done=[0])
     tick(machine, "overdue")
-    machine.apply(PlannedMessagesPublish(until_ms))
+    machine.apply(DelayedMessagesPublish(until_ms))
     assert kept(machine) == [2, 3, 4]
 
 

@@ -9,13 +9,13 @@ import pytest
 from coordinator.api.leader_tasks import RETRY_MS
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
-from coordinator.domains.topics.planned.commands import DUE_PER_ENTRY
-from coordinator.domains.topics.planned.due_messages import (
+from coordinator.domains.topics.delayed.commands import DUE_PER_ENTRY
+from coordinator.domains.topics.delayed.due_messages import (
     CHECKED_PER_TICK,
     ENTRIES_MAX,
     DueMessages,
 )
-from coordinator.domains.topics.planned.totals import PlannedTally
+from coordinator.domains.topics.delayed.totals import DelayedTally
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.topics import TopicPublish
@@ -157,7 +157,7 @@ def test_a_stalled_cluster_clock_does_not_extend_a_delay(leader: Leader) -> None
 
 
 def test_planned_messages_are_counted_until_they_are_published(leader: Leader) -> None:
-    tally, before = PlannedTally(), leader.revision
+    tally, before = DelayedTally(), leader.revision
     leader.plan_many(2, delay_ms=1000)
     leader.plan(delay_ms=HOUR_MS)
     leader.tick(2000)
@@ -166,5 +166,5 @@ def test_planned_messages_are_counted_until_they_are_published(leader: Leader) -
         for _, event in leader.keyspace.log.events(revision) or []:
             if (kind := systemkey.unpack(event.kv.key)[2]) in tally.kinds:
                 tally.change(str(kind), event.prev_kv, event.kv if event.kv.version else None)
-        counts.append(tally.planned)
+        counts.append(tally.delayed)
     assert counts == [2, 3, 1]

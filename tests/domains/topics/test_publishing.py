@@ -9,16 +9,16 @@ import pytest
 
 from coordinator.domains.topics import commands, leftovers, message_ids, model
 from coordinator.domains.topics.commands import DOMAIN
-from coordinator.domains.topics.message_ids import IDS_MAX, KEPT_MS, TICK_MS
-from coordinator.domains.topics.planned import records
-from coordinator.domains.topics.planned.commands import (
+from coordinator.domains.topics.delayed import records
+from coordinator.domains.topics.delayed.commands import (
     AHEAD_MS,
     DUE_BYTES_MAX,
     DUE_PER_ENTRY,
     REFUSED_RETRY_MS,
-    PlannedMessagesMove,
-    PlannedMessagesPublish,
+    DelayedMessagesMove,
+    DelayedMessagesPublish,
 )
+from coordinator.domains.topics.message_ids import IDS_MAX, KEPT_MS, TICK_MS
 from coordinator.domains.topics.publishing import check_publish, check_publish_many
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
@@ -76,13 +76,13 @@ def payloads(machine: FakeMachine, topic: str = TOPIC) -> str:
 
 
 def planned(machine: FakeMachine, pattern: str = ">", after: str = "") -> list[PlannedMessage]:
-    return whole(records.planned_list(machine, PlannedMessageList(NS, pattern=pattern, page=after)))
+    return whole(records.delayed_list(machine, PlannedMessageList(NS, pattern=pattern, page=after)))
 
 
 def report_time(machine: FakeMachine, now_ms: int) -> None:
     """Let the leader say what time it is."""
     machine.clock_ms = now_ms
-    machine.apply(PlannedMessagesPublish(now_ms))
+    machine.apply(DelayedMessagesPublish(now_ms))
 
 
 def run_timer(machine: FakeMachine, kind: str) -> int:
@@ -347,11 +347,11 @@ def test_a_delay_outlives_a_clock_that_was_ahead(machine: FakeMachine) -> None:
     at_ms = publish(machine, "time", at_ms=NOW_MS + 2 * hour_ms).at_ms
     machine.clock_ms = NOW_MS
     publish(machine, "right", delay_ms=5 * hour_ms)
-    machine.apply(PlannedMessagesMove(records.due_at()[0], NOW_MS))
+    machine.apply(DelayedMessagesMove(records.due_at()[0], NOW_MS))
     times = {message.payload: message.at_ms for message in planned(machine)}
     assert times == {b"delay": NOW_MS + 1000, b"time": at_ms, b"right": NOW_MS + 5 * hour_ms}
     before = machine.published
-    machine.apply(PlannedMessagesMove(records.due_at()[0], NOW_MS - AHEAD_MS))
+    machine.apply(DelayedMessagesMove(records.due_at()[0], NOW_MS - AHEAD_MS))
     assert machine.published == before, "clocks differ a little"
     report_time(machine, NOW_MS + 1000)
     assert payloads(machine) == "delay"

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import batches, commands, message_ids, model
-from coordinator.domains.topics.planned import commands as planned_commands
-from coordinator.domains.topics.planned import records
-from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.domains.topics.delayed import commands as planned_commands
+from coordinator.domains.topics.delayed import records
+from coordinator.domains.topics.delayed.due_messages import DueMessages
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotApplied, SequenceDiffers
@@ -115,7 +115,7 @@ def check_publishing(record: Record) -> list[str]:
         if type(ack.body) is PlannedMessageCancel
     }
     found: list[str] = []
-    planned: dict[tuple[str, str], records.PlannedRecord] = {}
+    planned: dict[tuple[str, str], records.DelayedRecord] = {}
     for revision in record.revisions:
         messages = _messages_of(revision)
         at = f"revision {revision.number}"
@@ -147,7 +147,7 @@ def _messages_of(revision: Revision) -> dict[tuple[str, bytes], tuple[int, model
     return messages
 
 
-def _planned_of(revision: Revision) -> dict[tuple[str, str], records.PlannedRecord | None]:
+def _planned_of(revision: Revision) -> dict[tuple[str, str], records.DelayedRecord | None]:
     """Return what a revision did to planned messages, by topic and id; None for those that went."""
     changes = {}
     for space, event in revision.events:
@@ -183,7 +183,7 @@ def publish_twice(publish_one: Any) -> Any:
     """A planned message is published by two leaders."""
 
     def mutant(txn: Any, place: records.Due) -> int:
-        planned = records.decode(txn.get(records.planned_key(*place[3:])).value)
+        planned = records.decode(txn.get(records.delayed_key(*place[3:])).value)
         txn.perform(TopicPublish(place.namespace, place.topic, planned.payload))
         size: int = publish_one(txn, place)
         return size

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
 from coordinator.all_domains import DOMAINS
-from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.domains.topics.delayed.due_messages import DueMessages
 from coordinator.engines.shared.cluster_view import PUBLISH_MS
 from coordinator.engines.shared.core.appending import AppendBatch
 from coordinator.engines.shared.core.batch import PLACE, LogPlace, metadata_of, place_of

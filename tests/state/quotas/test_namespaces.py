@@ -8,8 +8,8 @@ from coordinator.api.reading import NowView
 from coordinator.domains.topics.consumers import deferred
 from coordinator.domains.topics.consumers.open_group import LETTERS_PER_ENTRY, OVERFLOW_RETRY_MS
 from coordinator.domains.topics.consumers.records import group_record, is_stopped
+from coordinator.domains.topics.delayed.commands import DelayedMessagesPublish
 from coordinator.domains.topics.model import read_topic
-from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
 from coordinator.recipes.schedules import model as schedules
 from coordinator.state.quotas.accounts import KIND_ALLOWANCE_SHARE, Account
 from coordinator.wire import features
@@ -264,7 +264,7 @@ def test_a_planned_message_is_published_and_adds_nothing(team: Team, id: str):
     """It was counted with its full size when it was accepted."""
     team.execute(TopicPublish(NS, "orders", b"x", {"a": "b"}, id=id, delay_ms=1000))
     used, objects = team.fill(), team.account.objects
-    team.execute(PlannedMessagesPublish(team.wall_ms + 2000), cause="planned")
+    team.execute(DelayedMessagesPublish(team.wall_ms + 2000), cause="planned")
     assert team.account.kinds["messages"].objects == 4
     assert (team.account.bytes <= used, team.account.objects) == (True, objects)
 

@@ -23,7 +23,7 @@ from msgspec import Struct
 from coordinator.domains.topics import deletion, message_ids, model, retention
 from coordinator.domains.topics.consumers import backlog, deleted_topics
 from coordinator.domains.topics.consumers.holding import HoldingGroup, holding_groups
-from coordinator.domains.topics.planned import records as planned
+from coordinator.domains.topics.delayed import records as delayed
 from coordinator.domains.topics.retention_rules import records
 from coordinator.wire import features, systemkey
 
@@ -134,7 +134,7 @@ def _visit_slice(
             if (last or stored).mod_revision <= cutoff and not _has_ids(txn, namespace, topic):
                 holders = holding_groups(txn, namespace, topic)
                 visits += len(holders)
-                if not (_has_planned(txn, namespace, topic) or _is_held(holders, last, is_indexed)):
+                if not (_has_delayed(txn, namespace, topic) or _is_held(holders, last, is_indexed)):
                     deletion.delete(txn, namespace, topic, record)
         elif not record.is_trimming and is_indexed:
             txn.cancel_timer(model.key_of("forget", namespace, topic))
@@ -150,8 +150,8 @@ def _has_ids(txn: DomainTxn, namespace: str, topic: str) -> bool:
     return txn.format >= features.IDS_KEEP_TOPICS and message_ids.has_any(txn, namespace, topic)
 
 
-def _has_planned(txn: DomainTxn, namespace: str, topic: str) -> bool:
-    messages = systemkey.children(namespace, model.DOMAIN, planned.KIND, topic)
+def _has_delayed(txn: DomainTxn, namespace: str, topic: str) -> bool:
+    messages = systemkey.children(namespace, model.DOMAIN, delayed.KIND, topic)
     return bool(txn.scan(*messages, limit=1))
 
 

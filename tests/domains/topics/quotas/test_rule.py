@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
+from coordinator.domains.topics.delayed.commands import DelayedMessagesPublish
 from coordinator.domains.topics.quotas.commands import TopicsCut
 from coordinator.state.quotas.kinds import CLUSTER
 from coordinator.wire import features
@@ -191,7 +191,7 @@ def test_a_retry_and_a_delayed_message_are_not_refused_for_a_backlog(shop):
     assert not shop.apply(first).changed
     with pytest.raises(NoSpace):
         shop.apply(TopicPublish(NS, TOPIC, b"", delay_ms=1000))
-    shop.apply(PlannedMessagesPublish(shop.clock_ms + 1000))
+    shop.apply(DelayedMessagesPublish(shop.clock_ms + 1000))
     assert shop.kept() == accepted + 2
 
 

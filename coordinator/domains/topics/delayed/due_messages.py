@@ -1,4 +1,4 @@
-"""The leader task for planned messages: it proposes to publish those that are due."""
+"""The leader task for delayed messages: it proposes to publish those that are due."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.api.leader_tasks import RETRY_MS, WallClockMonitor, is_current_leader
 from coordinator.api.reading import NowView
-from coordinator.domains.topics.planned import records
-from coordinator.domains.topics.planned.commands import (
+from coordinator.domains.topics.delayed import records
+from coordinator.domains.topics.delayed.commands import (
     AHEAD_MS,
     DUE_PER_ENTRY,
-    PlannedMessagesMove,
-    PlannedMessagesPublish,
+    DelayedMessagesMove,
+    DelayedMessagesPublish,
     is_ahead,
 )
 from coordinator.state.machine.skipping import SkipList
@@ -86,7 +86,7 @@ class DueMessages:
             if batch == self._batch:
                 self._is_in_flight = False
 
-        propose, body = self._node.replica.propose_internal, PlannedMessagesPublish(wall_ms, skip)
+        propose, body = self._node.replica.propose_internal, DelayedMessagesPublish(wall_ms, skip)
         for _ in range(DUE_PER_ENTRY, len(due), DUE_PER_ENTRY):
             propose(body, "planned")
         propose(body, "planned", on_done)
@@ -102,7 +102,7 @@ class DueMessages:
                 self._node.containment.report("Checking a delayed message", error, due.key)
                 continue
             if must_move:
-                command = PlannedMessagesMove(due.key, wall_ms)
+                command = DelayedMessagesMove(due.key, wall_ms)
                 self._node.replica.propose_internal(command, "clock set back")
                 return due.key  # The next tick finds those that this entry leaves.
         return checked[-1].key + b"\0" if len(checked) == CHECKED_PER_TICK else None

@@ -1,14 +1,14 @@
-"""How planned messages are published before cluster format 6. Pure."""
+"""How delayed messages are published before cluster format 6. Pure."""
 
 from coordinator.domains.topics import leftovers
-from coordinator.domains.topics.planned import records
+from coordinator.domains.topics.delayed import records
 from coordinator.state.domain import DomainTxn
 from coordinator_sdk.errors import NotApplied
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import TopicPublish
 
 
-def publish_planned(txn: DomainTxn, due: KeyValue, retry_ms: int) -> int:
+def publish_delayed(txn: DomainTxn, due: KeyValue, retry_ms: int) -> int:
     """Publish a due message, or postpone it alone until ``retry_ms``; return its size."""
     place = records.Due.of(due.key)
     stored = records.message_at(txn, place)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.totals.tally import Tally
 from coordinator.domains.topics import model
-from coordinator.domains.topics.planned import records
+from coordinator.domains.topics.delayed import records
 
 if TYPE_CHECKING:
     from coordinator.metrics import Metrics
@@ -14,31 +14,31 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 
-class PlannedTally(Tally):
-    """Counts planned messages.
+class DelayedTally(Tally):
+    """Counts delayed messages.
 
     Attributes:
-        planned: How many there are.
+        delayed: How many there are.
     """
 
     domain = model.DOMAIN
     kinds = (records.KIND,)
 
     def __init__(self) -> None:
-        self.planned = 0
+        self.delayed = 0
 
     def register(self, metrics: Metrics, node: Node) -> None:
         """Register the metric."""
         metrics.gauge(
             "coordinator_messages_planned",
             "Delayed messages awaiting publication.",
-            lambda: self.planned,
+            lambda: self.delayed,
         )
 
     def clear(self) -> None:
         """Reset the count."""
-        self.planned = 0
+        self.delayed = 0
 
     def change(self, kind: str, before: KeyValue | None, after: KeyValue | None) -> None:
         """Count a message that was planned, published or cancelled."""
-        self.planned += (after is not None) - (before is not None)
+        self.delayed += (after is not None) - (before is not None)

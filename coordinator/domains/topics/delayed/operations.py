@@ -1,4 +1,4 @@
-"""The API of planned messages, and of publishing several messages at once.
+"""The API of delayed messages, and of publishing several messages at once.
 
 The list shows the start of each payload only to users who may also read the topic.
 """
@@ -10,8 +10,8 @@ from typing import Any, Final
 from coordinator.api.field_rules import invalid
 from coordinator.api.registry import Change, ListQuery, Operation
 from coordinator.api.route import Route
+from coordinator.domains.topics.delayed import records
 from coordinator.domains.topics.patterns import check_pattern, check_topic
-from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.publishing import check_publish_many
 from coordinator_sdk import errors
 from coordinator_sdk.protocol.publishing import (
@@ -62,7 +62,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         ),
     ),
     PlannedMessageList: ListQuery(
-        records.planned_list,
+        records.delayed_list,
         _check_list,
         named_by="place",
         route=Route(

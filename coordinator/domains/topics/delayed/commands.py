@@ -1,4 +1,4 @@
-"""The commands that change planned messages, as the state machine applies them. Pure.
+"""The commands that change delayed messages, as the state machine applies them. Pure.
 
 The planned time is in the record. The leader proposes a reading of its clock, and the entry
 publishes what is due by then: so a message is published once, whichever member leads and however
@@ -16,9 +16,9 @@ from typing import Any, ClassVar, Final
 from msgspec import Struct
 
 from coordinator.domains.topics import leftovers, message_ids, model
-from coordinator.domains.topics.planned import before_6, records
-from coordinator.domains.topics.planned.records import OVERDUE as OVERDUE
-from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
+from coordinator.domains.topics.delayed import before_6, records
+from coordinator.domains.topics.delayed.records import OVERDUE as OVERDUE
+from coordinator.domains.topics.delayed.records import Delay, DelayedRecord, Due
 from coordinator.state.domain import DomainCommand, DomainTxn
 from coordinator.state.permissions.rules import Requester, Rule, allowed, listing
 from coordinator.wire import features, systemkey
@@ -29,7 +29,7 @@ from coordinator_sdk.protocol.publishing import PlannedMessageCancel, PlannedMes
 from coordinator_sdk.protocol.topics import TopicPublish, TopicPublishResult, TopicResult
 
 DUE_PER_ENTRY: Final = 100
-"""Most planned messages that one entry publishes."""
+"""Most delayed messages that one entry publishes."""
 DUE_BYTES_MAX: Final = 1 << 20
 """Payload bytes after which an entry publishes no further message."""
 REFUSED_RETRY_MS: Final = 5000
@@ -42,7 +42,7 @@ AHEAD_MS: Final = 2000
 """A delay that began more than this far in the future was measured by a wrong clock."""
 
 
-class PlannedMessagesPublish(Struct, array_like=True, tag="topics.publish_planned"):
+class DelayedMessagesPublish(Struct, array_like=True, tag="topics.publish_delayed"):
     """Proposed by the leader: publish the next messages that are due by ``until_ms``.
 
     Attributes:
@@ -55,7 +55,7 @@ class PlannedMessagesPublish(Struct, array_like=True, tag="topics.publish_planne
     skip: list[bytes] = []
 
 
-class PlannedMessagesMove(Struct, array_like=True, tag="topics.move_planned"):
+class DelayedMessagesMove(Struct, array_like=True, tag="topics.move_planned"):
     """Proposed by the leader: restart the delays that began in the future.
 
     They were measured by a clock that was ahead.
@@ -79,13 +79,13 @@ def plan(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
     id = id or _free_id(txn, namespace, topic)
     same_time = txn.scan(*records.due_at(at_ms, txn.revision), limit=1, reverse=True)
     number = Due.of(same_time[0].key).number + 1 if same_time else 0
-    key = records.planned_key(namespace, topic, id)
+    key = records.delayed_key(namespace, topic, id)
     if (leftover := txn.get(key)) is not None:  # From before the topic was deleted.
         records.remove(txn, leftover)
-    planned = PlannedRecord(
+    delayed = DelayedRecord(
         at_ms, txn.revision, number, bool(command.id), command.payload, command.headers
     )
-    txn.put(key, records.encode(planned))
+    txn.put(key, records.encode(delayed))
     delay = records.encode(Delay(clock_ms, command.delay_ms)) if command.delay_ms else b""
     txn.put(Due(at_ms, txn.revision, number, namespace, topic, id).key, delay)
     return TopicPublishResult(txn.revision, 0, id, at_ms)
@@ -95,19 +95,19 @@ def _free_id(txn: DomainTxn, namespace: str, topic: str) -> str:
     prefix = f"{txn.revision}."
     of_entry = systemkey.text_prefix(namespace, model.DOMAIN, records.KIND, topic, prefix=prefix)
     number = txn.count(*of_entry)
-    while txn.get(records.planned_key(namespace, topic, f"{prefix}{number}")) is not None:
+    while txn.get(records.delayed_key(namespace, topic, f"{prefix}{number}")) is not None:
         number += 1
     return f"{prefix}{number}"
 
 
-def planned_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
-    """Return the result of the planned message with this id; None if there is none.
+def delayed_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
+    """Return the result of the delayed message with this id; None if there is none.
 
     Raises:
         AlreadyExists: It has another payload.
     """
     namespace, topic, id = command.namespace, command.topic, command.id
-    stored = leftovers.find(txn, namespace, topic, records.planned_key(namespace, topic, id))
+    stored = leftovers.find(txn, namespace, topic, records.delayed_key(namespace, topic, id))
     if stored is None:
         return None
     message = records.decode(stored.value)
@@ -123,7 +123,7 @@ def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
         NotFound: There is none with this id.
     """
     namespace, topic, id = command.namespace, command.topic, command.id
-    stored = leftovers.find(txn, namespace, topic, records.planned_key(namespace, topic, id))
+    stored = leftovers.find(txn, namespace, topic, records.delayed_key(namespace, topic, id))
     if stored is None:
         raise NotFound(
             f"no message {id!r} is planned for topic {topic!r}: it was published or cancelled, or "
@@ -135,7 +135,7 @@ def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
     return TopicResult(txn.revision)
 
 
-def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> None:
+def apply_publish_delayed(txn: DomainTxn, command: DelayedMessagesPublish) -> None:
     """Publish the next messages that are due."""
     size, skip = 0, set(command.skip)
     scanned = txn.scan(*records.due_until(command.until_ms), limit=DUE_PER_ENTRY + len(skip))
@@ -146,7 +146,7 @@ def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> No
             if txn.format >= features.OVERDUE_QUEUES:
                 size += _publish_or_queue(txn, Due.of(due.key))
             else:
-                size += before_6.publish_planned(txn, due, command.until_ms + REFUSED_RETRY_MS)
+                size += before_6.publish_delayed(txn, due, command.until_ms + REFUSED_RETRY_MS)
         except Exception as error:
             mark_culprit(error, due.key)
             raise
@@ -165,7 +165,7 @@ def _publish_or_queue(txn: DomainTxn, place: Due) -> int:
 
 
 def _try_publish(txn: DomainTxn, stored: KeyValue) -> int | None:
-    """Publish a planned message and return its size; None, with nothing changed, if refused."""
+    """Publish a delayed message and return its size; None, with nothing changed, if refused."""
     namespace, _, _, topic, id = map(str, systemkey.unpack(stored.key))
     message = records.decode(stored.value)
     if not leftovers.is_leftover(txn, namespace, topic, stored):
@@ -194,8 +194,8 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
             txn.set_timer(key, model.SLICE_PAUSE_MS)
             return
         id = str(systemkey.unpack(queued.key)[-1])
-        stored = txn.get(records.planned_key(namespace, topic, id))
-        assert stored is not None, "the keys of a planned message come and go together"
+        stored = txn.get(records.delayed_key(namespace, topic, id))
+        assert stored is not None, "the keys of a delayed message come and go together"
         size = _try_publish(txn, stored)
         if size is None:
             # A topic that took some messages is being consumed, and soon has room for more.
@@ -204,7 +204,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         total += size
 
 
-def apply_move(txn: DomainTxn, command: PlannedMessagesMove) -> None:
+def apply_move(txn: DomainTxn, command: DelayedMessagesMove) -> None:
     """Restart the delays that were measured by a clock that was ahead."""
     now_ms = command.now_ms
     for due in txn.scan(command.start, records.due_at()[1], limit=MOVED_PER_ENTRY):
@@ -226,8 +226,8 @@ def is_ahead(due: KeyValue, now_ms: int) -> bool:
 
 COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     PlannedMessageCancel: DomainCommand(apply_cancel, allowed("topic:publish", on="topic")),
-    PlannedMessagesPublish: DomainCommand(apply_publish_planned, None),
-    PlannedMessagesMove: DomainCommand(apply_move, None),
+    DelayedMessagesPublish: DomainCommand(apply_publish_delayed, None),
+    DelayedMessagesMove: DomainCommand(apply_move, None),
 }
 """Part of the commands of the topics domain."""
 

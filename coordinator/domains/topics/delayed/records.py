@@ -1,4 +1,4 @@
-"""The records, keys and API views of planned messages. Pure.
+"""The records, keys and API views of delayed messages. Pure.
 
 =================================================  =================================================
 ``(ns, topics, planned, topic, id)``               a message that is still to be published
@@ -34,7 +34,7 @@ SHOWN_BYTES_MAX: Final = 1024
 """Most bytes of a payload that a list shows."""
 
 
-class PlannedRecord(Struct, array_like=True, gc=False):
+class DelayedRecord(Struct, array_like=True, gc=False):
     """A message that is still to be published.
 
     Attributes:
@@ -92,7 +92,7 @@ class Due(NamedTuple):
 
 
 encode = msgspec.msgpack.Encoder().encode
-decode = msgspec.msgpack.Decoder(PlannedRecord).decode
+decode = msgspec.msgpack.Decoder(DelayedRecord).decode
 _decode_delay = msgspec.msgpack.Decoder(Delay).decode
 
 
@@ -101,8 +101,8 @@ def delay_of(due: KeyValue) -> Delay | None:
     return _decode_delay(due.value) if due.value else None
 
 
-def planned_key(namespace: str, topic: str, id: str) -> bytes:
-    """Return the key of a planned message."""
+def delayed_key(namespace: str, topic: str, id: str) -> bytes:
+    """Return the key of a delayed message."""
     return systemkey.pack(namespace, model.DOMAIN, KIND, topic, id)
 
 
@@ -121,10 +121,10 @@ def overdue(namespace: str, topic: str) -> tuple[bytes, bytes]:
     return systemkey.children(namespace, model.DOMAIN, OVERDUE, topic)
 
 
-def planned_list(
+def delayed_list(
     records: ListableRecords, request: PlannedMessageList
 ) -> Iterator[list[PlannedMessage]]:
-    """Yield the planned messages of the topics that match a pattern, by topic and id."""
+    """Yield the delayed messages of the topics that match a pattern, by topic and id."""
     namespace, pattern = request.namespace, request.pattern
     prefix = pattern_prefix(pattern)
     if prefix is None:
@@ -133,7 +133,7 @@ def planned_list(
         start, end = systemkey.text_prefix(namespace, model.DOMAIN, KIND, prefix=prefix)
     if request.page:  # Topic and id of the last message shown, with a space between.
         topic, _, id = request.page.partition(" ")
-        start = max(start, planned_key(namespace, topic, id) + b"\0")
+        start = max(start, delayed_key(namespace, topic, id) + b"\0")
     for chunk in records.chunks(start, end):
         shown = []
         for stored in chunk:
@@ -141,9 +141,9 @@ def planned_list(
             if model.matches(pattern, topic) and not leftovers.is_leftover(
                 records, namespace, topic, stored
             ):
-                planned = decode(stored.value)
-                size, preview = len(planned.payload), _preview(planned.payload)
-                shown.append(PlannedMessage(topic, id, planned.at_ms, size, preview))
+                delayed = decode(stored.value)
+                size, preview = len(delayed.payload), _preview(delayed.payload)
+                shown.append(PlannedMessage(topic, id, delayed.at_ms, size, preview))
         yield shown
 
 
@@ -158,14 +158,14 @@ def _preview(payload: bytes) -> bytes:
 
 
 def message_at(txn: DomainTxn, place: Due) -> KeyValue:
-    """Read the planned message that an index key stands for."""
-    stored = txn.get(planned_key(place.namespace, place.topic, place.id))
-    assert stored is not None, "the keys of a planned message come and go together"
+    """Read the delayed message that an index key stands for."""
+    stored = txn.get(delayed_key(place.namespace, place.topic, place.id))
+    assert stored is not None, "the keys of a delayed message come and go together"
     return stored
 
 
 def remove(txn: DomainTxn, stored: KeyValue) -> None:
-    """Delete a planned message."""
+    """Delete a delayed message."""
     namespace, _, _, topic, id = map(str, systemkey.unpack(stored.key))
     message = decode(stored.value)
     txn.delete(stored.key)
