@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 def connection_of(client: Client) -> ClusterConnection:
     """Return the client's current connection, to send a request or to control its workers."""
-    return client._link
+    return client._connection
 
 
 def ticket_of(request: Any) -> Any:
@@ -37,7 +37,7 @@ def ticket_of(request: Any) -> Any:
 
 def use_only_given_endpoints(client: Client) -> None:
     """Keep a client that has not connected yet from failing over to other members."""
-    client._link.use_only_given_endpoints()
+    client._connection.use_only_given_endpoints()
 
 
 async def check_address(url: str, cluster: int, timeout: float) -> None:
@@ -58,7 +58,7 @@ async def check_address(url: str, cluster: int, timeout: float) -> None:
 
 async def disconnect(client: Client) -> None:
     """Close a client, and leave its sessions to their TTL."""
-    await client._link.stop()
+    await client._connection.stop()
     await client._reporter.close()
 
 
@@ -68,7 +68,7 @@ def watch_namespace(client: Client) -> tuple[Reader[ServiceItem], NamespaceStrea
     from .services._watch_stream import NamespaceStream
 
     stream = NamespaceStream(client.namespace)
-    return Reader(client._link, stream), stream
+    return Reader(client._connection, stream), stream
 
 
 def mark_lost(session: Session, reason: str) -> None:
@@ -83,7 +83,7 @@ def set_failure(served: ServedPort, check: str, reason: str) -> None:
 
 def instances_of(served: ServedPort) -> OwnInstances:
     """Return what the client of a port knows about its instances."""
-    instances: OwnInstances = served._client._link.workers.instances
+    instances: OwnInstances = served._client._connection.workers.instances
     return instances
 
 

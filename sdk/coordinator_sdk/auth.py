@@ -102,11 +102,11 @@ class Auth(ClientPart):
 
     async def status(self) -> AuthStatusResult:
         """Return whether authentication is on, and the revision of users and roles."""
-        return await self._link.call(AuthStatus())
+        return await self._connection.call(AuthStatus())
 
     async def whoami(self) -> Identity:
         """Return this client's identity as the cluster sees it; an empty user means anonymous."""
-        return await self._link.call(WhoAmI())
+        return await self._connection.call(WhoAmI())
 
     async def token(self) -> str:
         """Return this client's bearer token or API key, for use in HTTP requests.
@@ -116,7 +116,7 @@ class Auth(ClientPart):
         Raises:
             Conflict: The client has no credential, or authentication is disabled.
         """
-        if not (token := self._link.credentials.token):
+        if not (token := self._connection.credentials.token):
             raise Conflict(AUTH_NOT_ENABLED)
         return token
 
@@ -173,7 +173,7 @@ class Auth(ClientPart):
             InvalidRequest: The password is invalid.
             PermissionDenied: The current password is missing or wrong.
         """
-        credentials = self._link.credentials
+        credentials = self._connection.credentials
         current = current_password or credentials.password_of(user)
         change = UserChangePassword(user, password, current_password=current)
         credentials.expect_password(user, password)
@@ -216,11 +216,11 @@ class Auth(ClientPart):
         Raises:
             NotFound: There is no such user.
         """
-        return await self._link.call(UserGet(user))
+        return await self._connection.call(UserGet(user))
 
     async def users(self) -> list[str]:
         """List the names of the users, sorted."""
-        return (await self._link.call(UserList())).users
+        return (await self._connection.call(UserList())).users
 
     # ------------------------------------------------------------- roles
 
@@ -319,11 +319,11 @@ class Auth(ClientPart):
         Raises:
             NotFound: There is no such role.
         """
-        return await self._link.call(RoleGet(role))
+        return await self._connection.call(RoleGet(role))
 
     async def roles(self) -> list[str]:
         """List the names of the roles, sorted."""
-        return (await self._link.call(RoleList())).roles
+        return (await self._connection.call(RoleList())).roles
 
     # ------------------------------------------------------------- role rules
 
@@ -355,7 +355,7 @@ class Auth(ClientPart):
 
     async def role_rules(self) -> list[RoleRule]:
         """List the role rules, sorted."""
-        return (await self._link.call(RoleRuleList())).rules
+        return (await self._connection.call(RoleRuleList())).rules
 
     # ------------------------------------------------------------- API keys
 
@@ -385,7 +385,7 @@ class Auth(ClientPart):
             expires_ms = round(clock_ms + ttl * 1000)
         secret = secrets.token_urlsafe(SECRET_BYTES)  # chosen here, so a retry makes the same key
         body = ApiKeyCreate(user, role, expires_ms, label, secret)
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def revoke_key(self, key: int) -> int:
         """Revoke an API key, with immediate effect.
@@ -400,7 +400,7 @@ class Auth(ClientPart):
 
     async def keys(self, user: str = "") -> list[ApiKeyInfo]:
         """List the API keys of a user, or of all users, without their secrets."""
-        return (await self._link.call(ApiKeyList(user))).keys
+        return (await self._connection.call(ApiKeyList(user))).keys
 
     async def _change(self, body: ChangeRequest[AuthResult]) -> int:
-        return (await self._link.call(body)).auth_revision
+        return (await self._connection.call(body)).auth_revision

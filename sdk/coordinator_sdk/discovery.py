@@ -66,8 +66,8 @@ class Discovery(ClientPart):
             The token's URL at the current endpoint, for ``coordinator serve --discovery``.
         """
         body = DiscoveryNew(self._namespace, size, secrets.token_hex(16))
-        discovery = await self._link.call(body)
-        url = f"{self._link.endpoint.url}{PATH}{discovery.token}"
+        discovery = await self._connection.call(body)
+        url = f"{self._connection.endpoint.url}{PATH}{discovery.token}"
         if self._namespace == "default":
             return url
         return f"{url}?namespace={quote(self._namespace, safe='')}"
@@ -85,7 +85,7 @@ class Discovery(ClientPart):
         """
         _, namespace, token = split_url(token)
         body = DiscoveryGet(namespace or self._namespace, token, revision)
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     @shows_usage("this call forms a cluster; for a service, use client.services.register()")
     async def register(
@@ -112,4 +112,4 @@ class Discovery(ClientPart):
         body = DiscoveryRegister(
             namespace or self._namespace, token, member, name, to_str_list(peer_urls, "peer_urls")
         )
-        return await self._link.call(body)
+        return await self._connection.call(body)

@@ -114,7 +114,7 @@ class Leadership(Serving):
             self._namespace, self.name, self._session.id, self._owner, self._token, proclaimed
         )
         try:
-            result = await self._link.call(request)
+            result = await self._connection.call(request)
         except NotHeld as error:
             self._lose(str(error))
             raise self._lost_error() from error
@@ -292,7 +292,7 @@ class Elections(HandsOver[ElectionInfo]):
             every=every,
             failures=failures,
         )
-        campaign = Campaign(work, lead, self._link.here(), timeout)
+        campaign = Campaign(work, lead, self._connection.here(), timeout)
         with campaign.workers.campaigning(campaign):
             result: _T = await campaign.run()
         return result
@@ -305,10 +305,10 @@ class Elections(HandsOver[ElectionInfo]):
         Raises:
             Misdirected: This process does not serve the election.
         """
-        return admitted(self._link, target_in(LEADER, name))
+        return admitted(self._connection, target_in(LEADER, name))
 
     def _settle(self) -> None:
-        for campaign in self._link.workers.campaigns.copy():
+        for campaign in self._connection.workers.campaigns.copy():
             campaign.stop_waiting()
 
     def observe(self, name: str, *, start_revision: int = 0) -> ElectionWatch:
@@ -323,4 +323,4 @@ class Elections(HandsOver[ElectionInfo]):
             continues from the current state.
         """
         stream = _LeaderStream(self._namespace, name, start_revision)
-        return warn_if_unused(ElectionWatch(self._link, stream))
+        return warn_if_unused(ElectionWatch(self._connection, stream))

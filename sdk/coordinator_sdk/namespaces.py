@@ -47,7 +47,7 @@ class Namespaces(ClientPart):
             Conflict: The prefix overlaps another namespace's, the previous prefix still has keys,
                 or the namespace is being removed.
         """
-        return await self._link.call(NamespaceAdd(name, prefix, max_bytes, max_objects))
+        return await self._connection.call(NamespaceAdd(name, prefix, max_bytes, max_objects))
 
     async def get(self, name: str = "") -> NamespaceInfo:
         """Read a namespace with its usage and quota; by default the client's.
@@ -81,7 +81,7 @@ class Namespaces(ClientPart):
         Raises:
             Conflict: Keys under its prefix belong to another namespace.
         """
-        result = await self._link.call(NamespaceRemove(name))
+        result = await self._connection.call(NamespaceRemove(name))
         while wait:
             info = await self._find(name)
             if info is None or not info.is_removing:
@@ -90,9 +90,9 @@ class Namespaces(ClientPart):
         return result.changed
 
     async def _find(self, name: str) -> NamespaceInfo | None:
-        first = (await self._link.call(NamespaceList(name, limit=1))).namespaces
+        first = (await self._connection.call(NamespaceList(name, limit=1))).namespaces
         return first[0] if first and first[0].name == name else None
 
     async def list(self, prefix: str = "") -> list[NamespaceInfo]:
         """List the namespaces that the caller may see, with their usage and quota, by name."""
-        return await fetch_all_pages(self._link, NamespaceList(prefix), "namespaces")
+        return await fetch_all_pages(self._connection, NamespaceList(prefix), "namespaces")

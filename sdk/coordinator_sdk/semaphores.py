@@ -47,7 +47,7 @@ class Semaphores(Grants[SemaphoreInfo]):
         Raises:
             InvalidRequest: The limit is out of range.
         """
-        return await self._link.call(SemaphoreResize(self._namespace, name, limit))
+        return await self._connection.call(SemaphoreResize(self._namespace, name, limit))
 
     async def remove(self, name: str) -> SemaphoreResult:
         """Remove a resized semaphore; the next request for permits sets its limit again.
@@ -58,7 +58,7 @@ class Semaphores(Grants[SemaphoreInfo]):
         Raises:
             Conflict: It has holders or waiters.
         """
-        return await self._link.call(SemaphoreRemove(self._namespace, name))
+        return await self._connection.call(SemaphoreRemove(self._namespace, name))
 
     async def force_release(self, name: str, ticket: str, reason: str) -> SemaphoreResult:
         """Revoke a holder's permits and notify it immediately, or remove a waiter.
@@ -71,7 +71,7 @@ class Semaphores(Grants[SemaphoreInfo]):
         Raises:
             NotFound: The ticket neither holds permits nor waits for any.
         """
-        change = await self._link.call(SemaphoreCancel(self._namespace, name, ticket, reason))
+        change = await self._connection.call(SemaphoreCancel(self._namespace, name, ticket, reason))
         if not change.changed:
             raise NotFound(f"ticket {ticket!r} holds no permits of semaphore {name!r}", name=name)
         return change

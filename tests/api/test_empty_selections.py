@@ -243,7 +243,7 @@ async def test_an_empty_name_selects_nothing_in_any_change(server: EmbeddedCoord
             body = body_of(kind)
             for name in NAMES.intersection(each.name for each in texts(kind) if each.required):
                 with pytest.raises((InvalidRequest, NotFound)) as refusal:
-                    await client._link.call(replace(body, **{name: getattr(body, name)[:0]}))
+                    await client._connection.call(replace(body, **{name: getattr(body, name)[:0]}))
                 if isinstance(refusal.value, InvalidRequest):
                     assert refusal.value.details["field"] == name, kind
                 else:

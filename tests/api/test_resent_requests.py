@@ -9,8 +9,8 @@ from typing import Any
 from coordinator.all_domains import apis
 from coordinator.api.registry import Change
 from coordinator_sdk._connection.calls import DISCARD, call_for
-from coordinator_sdk._connection.conversation import Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy
+from coordinator_sdk._connection.protocol_state import ProtocolState
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.cluster import HelloResult
 from tests.support.member import Running
@@ -18,7 +18,7 @@ from tests.support.member import Running
 
 def sent_again(kind: type[Any]) -> bool:
     """Break the connection behind a request; tell whether a cluster without memory gets it too."""
-    session = Conversation(RetryPolicy(), random.Random(1).random, 30.0)
+    session = ProtocolState(RetryPolicy(), random.Random(1).random, 30.0)
     session.greet(HelloResult(1, client=5, resumed=False, cluster=1, member=1), 0.0)
     required = len(kind.__struct_fields__) - len(kind.__struct_defaults__)
     body = kind(*[None] * required)

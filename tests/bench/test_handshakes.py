@@ -24,7 +24,7 @@ def dial(monkeypatch):
 
     def start(server, *, is_urgent):
         port = next(iter(server.sockets)).getsockname()[1]
-        link = Client(f"https://127.0.0.1:{port}", tls=TLS(ca=certificate("ca")))._link
+        link = Client(f"https://127.0.0.1:{port}", tls=TLS(ca=certificate("ca")))._connection
         urgent = link.tls_contexts.context(link.endpoint)
         standby = link.tls_contexts.for_standbys.context(link.endpoint)
         original = urgent.sslobject_class

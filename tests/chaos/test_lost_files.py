@@ -120,7 +120,7 @@ async def test_following_the_advice_recovers_the_data(tmp_path, slip, size, affe
         async with Client(leader.url, auth=Password("root", PASSWORD)) as client:
             await client.kv.put("key", "kept")
             token = await next_token(client)
-            as_root = dict(client._link.credentials.headers())
+            as_root = dict(client._connection.credentials.headers())
             async with supervised(cluster) as restarted:
                 for member in victims:
                     slip(member)

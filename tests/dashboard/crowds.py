@@ -36,12 +36,12 @@ def gather(urls: list[str], password: str, crowd: Crowd, name: str, count: int) 
 async def _send(client: Client, requests: Iterable[Any]) -> None:
     pending = list(requests)
     for start in range(0, len(pending), AT_ONCE):
-        await asyncio.gather(*map(client._link.call, pending[start : start + AT_ONCE]))
+        await asyncio.gather(*map(client._connection.call, pending[start : start + AT_ONCE]))
 
 
 async def _session(client: Client) -> int:
     """Open a session that outlasts the client."""
-    return (await client._link.call(SessionOpen(DAY_MS, application="crowd"))).session
+    return (await client._connection.call(SessionOpen(DAY_MS, application="crowd"))).session
 
 
 def _each(request: Callable[[str, str, int], Any]) -> Crowd:
@@ -71,7 +71,7 @@ USERS = _each(lambda _, it, __: auth.UserAdd(it, no_password=True))
 
 async def dead_letters(client: Client, name: str, count: int) -> None:
     """Add dead letters to the group that is named after its topic."""
-    call, session = client._link.call, await _session(client)
+    call, session = client._connection.call, await _session(client)
     await call(consumers.ConsumerGroupSet(NS, name, name))
     for start in range(0, count, consumers.TAKE_MAX):
         size = min(consumers.TAKE_MAX, count - start)

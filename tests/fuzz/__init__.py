@@ -58,7 +58,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     ),
     "websocket_sdk": (
         *(*_CODEC, *_WEBSOCKETS, "coordinator_sdk.errors"),
-        *("coordinator_sdk._connection.websocket", "coordinator_sdk._connection.conversation"),
+        *("coordinator_sdk._connection.websocket", "coordinator_sdk._connection.protocol_state"),
     ),
     "websocket_server": (*_CODEC, *_WEBSOCKETS, "coordinator.server.websocket.connection"),
 }

@@ -56,9 +56,9 @@ async def root(cluster: Guarded) -> AsyncIterator[Client]:
 
 
 async def fill(client: Client, namespace: str) -> None:
-    session = await client._link.call(SessionOpen(HOUR_MS, application="filler"))
+    session = await client._connection.call(SessionOpen(HOUR_MS, application="filler"))
     for command in filling(namespace, session.session):
-        await client._link.call(command)
+        await client._connection.call(command)
 
 
 async def test_the_roles_are_enough_for_every_feature(cluster: Guarded, root: Client) -> None:
@@ -93,7 +93,7 @@ async def test_a_team_sees_only_its_namespace(cluster: Guarded, root: Client) ->
     async with client_of(cluster, "root", "locks/only") as other, other.locks.lock("a"):
         names, page = [], ""
         while True:
-            answer = await root._link.call(NamespaceList(limit=1, page=page))
+            answer = await root._connection.call(NamespaceList(limit=1, page=page))
             names += [info.name for info in answer.namespaces]
             if not (page := answer.next):
                 break
@@ -157,9 +157,11 @@ async def test_a_removal_cancels_jobs_that_had_no_stream(
         jobs = [asyncio.ensure_future(app.jobs.once(str(n), work, ttl=60)) for n in range(count)]
         await all_started.wait()
         await app.jobs.get("0")  # The streams that were requested before are open then.
-        open_stream, delayed = app._link.open, []
+        open_stream, delayed = app._connection.open, []
         with monkeypatch.context() as patch:
-            patch.setattr(type(app._link), "open", lambda _, *request: delayed.append(request))
+            patch.setattr(
+                type(app._connection), "open", lambda _, *request: delayed.append(request)
+            )
             await root.namespaces.remove("shop")
             await until(lambda: len(delayed) == count - STREAMS_MAX)
         for request in delayed:
@@ -232,7 +234,7 @@ async def test_every_read_works_during_a_removal(
     monkeypatch.setattr(removal, "_delete_records", delete_one_if_allowed)
     await root.namespaces.remove("shop", wait=False)
     while cluster.member.node.machine.removing:
-        calls = (root._link.call(query) for query in queries)
+        calls = (root._connection.call(query) for query in queries)
         answers = await asyncio.gather(*calls, return_exceptions=True)
         failed |= {
             type(query).__name__

@@ -103,7 +103,7 @@ async def test_a_socket_is_not_treated_as_a_file(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(websocket, "sys", WINDOWS, raising=False)
     monkeypatch.setattr(websocket, "os", SimpleNamespace(urandom=os.urandom))
     async with fake_server() as server, Client(server.url) as client:
-        socket = client._link._socket
+        socket = client._connection._socket
         assert socket is not None
         socket.sever()
         await asyncio.wait([socket.lost])

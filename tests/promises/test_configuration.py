@@ -47,8 +47,8 @@ async def change(writer: Client, client: Client, what: str, number: int) -> None
             await writer.kv.put("config/default/pair", '{"left": 1, "right": 2}')
         elif what == "delete":
             await writer.config.delete("pair")
-        elif client._link._socket is not None:
-            client._link._socket.abort(ConnectionError("cut"))
+        elif client._connection._socket is not None:
+            client._connection._socket.abort(ConnectionError("cut"))
 
 
 def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:

@@ -47,8 +47,8 @@ async def test_a_local_copy_shows_one_revision(
                     updated = await writer.services.set_status("web", "one", "warning", number)
                     if chance.random() < 0.2:
                         await near.reached(updated.revision)
-                    if chance.random() < 0.1 and client._link._socket is not None:
-                        client._link._socket.abort(ConnectionError("cut"))
+                    if chance.random() < 0.1 and client._connection._socket is not None:
+                        client._connection._socket.abort(ConnectionError("cut"))
 
             writing, last = asyncio.create_task(write()), look(near)
             while not writing.done():

@@ -83,7 +83,7 @@ async def test_a_job_runs_once_despite_broken_connections(size: int, tmp_path: P
 
     async def break_connections(clients: list[Client]) -> None:
         while True:
-            socket = rng.choice(clients)._link._socket
+            socket = rng.choice(clients)._connection._socket
             if socket is not None:
                 socket.abort(ConnectionLost("cut by the test"))
             await asyncio.sleep(rng.random() * 0.02)

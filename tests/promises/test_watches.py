@@ -25,7 +25,7 @@ CHANGES = 120
 
 def break_off(client: Client, rng: random.Random) -> None:
     """Break the client's connection now and then."""
-    socket = client._link._socket
+    socket = client._connection._socket
     if socket is not None and rng.random() < 0.15:
         socket.abort(ConnectionLost("by a test"))
 

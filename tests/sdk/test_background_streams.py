@@ -39,7 +39,7 @@ class Rotation:
 
     async def rotate_late(self) -> None:
         """Revoke the key, and supply a new one only after each of the client's streams failed."""
-        opened = self.client._link.conversation._streams
+        opened = self.client._connection.protocol_state._streams
         await until(lambda: opened and all(stream.ready for stream in opened.values()))
         streams = list(opened.values())
         await self.root.auth.revoke_key(self.key)
@@ -84,7 +84,7 @@ async def test_a_refused_check_of_a_removal_is_repeated(
         raise Exhausted("too many requests")
 
     async with rotation.client.services.register("api", ttl=TTL) as registration:
-        monkeypatch.setattr(rotation.client._link, "call_unasked", refuse_once)
+        monkeypatch.setattr(rotation.client._connection, "call_unasked", refuse_once)
         await rotation.root.services.deregister("api", registration.instance)
         await registration.gone.wait()
         assert registration.state == "removed"

@@ -94,9 +94,9 @@ async def test_a_crash_of_a_callback_reaches_the_caller(server, step):
     """Sending, receiving and the timer report their crashes, and the client then recovers."""
     crash = ZeroDivisionError()
     async with Client(server.url) as client:
-        with patch.object(type(client._link.conversation), step, side_effect=crash):
-            answer = client._link.call(ClusterMembers())
-            client._link.run_due()
+        with patch.object(type(client._connection.protocol_state), step, side_effect=crash):
+            answer = client._connection.call(ClusterMembers())
+            client._connection.run_due()
             with pytest.raises(ClientError) as raised:
                 await answer
         assert raised.value.__cause__ is crash
@@ -106,8 +106,8 @@ async def test_a_crash_of_a_callback_reaches_the_caller(server, step):
 async def test_a_crash_while_authenticating_again_reaches_the_caller(server):
     """Calls do not wait for a proof that will never be sent."""
     async with Client(server.url) as client:
-        link = client._link
-        link.conversation.reauth.is_requested = True
+        link = client._connection
+        link.protocol_state.reauth.is_requested = True
         with patch.object(link.credentials, "proof", side_effect=ZeroDivisionError):
             link.run_due()
             with pytest.raises(ClientError, match="ZeroDivisionError"):

@@ -16,7 +16,7 @@ from coordinator_sdk.protocol.services import (
 )
 from coordinator_sdk.services._watch_stream import InstancesStream
 from coordinator_sdk.sessions import Session
-from tests.support.steps import steps_of
+from tests.support.steps import thread_calls_of
 
 
 async def test_opening_a_session_takes_constant_time(client: Client) -> None:
@@ -24,14 +24,14 @@ async def test_opening_a_session_takes_constant_time(client: Client) -> None:
     sessions, steps = client.sessions, []
 
     def open_and_lose() -> None:
-        Session(client._link, 1, 60.0, now(), sessions._live_sessions)._end("test")
+        Session(client._connection, 1, 60.0, now(), sessions._live_sessions)._end("test")
 
     for others in (10, 1000):
         opened = [
-            Session(client._link, others + n, 60.0, now(), sessions._live_sessions)
+            Session(client._connection, others + n, 60.0, now(), sessions._live_sessions)
             for n in range(others)
         ]
-        steps.append(steps_of(open_and_lose))
+        steps.append(thread_calls_of(open_and_lose))
         assert len(sessions._live_sessions) == others
         for session in opened:
             session._end("test")
@@ -52,7 +52,7 @@ def test_a_service_watch_stays_cheap_and_sorted() -> None:
 
         def deliver(item: ServiceSnapshot | ServiceChange, stream=stream) -> int:
             raw = msgspec.Raw(msgspec.msgpack.encode(item))
-            return steps_of(lambda: stream.deliver(raw))
+            return thread_calls_of(lambda: stream.deliver(raw))
 
         numbers = range(0, 2 * count, 2)
         deliver(ServiceSnapshot(1, [instance(number) for number in reversed(numbers)]))
@@ -77,9 +77,9 @@ async def test_renewals_are_split_to_fit_the_members_limit(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However many leases a client has, no renewal names more than a member accepts."""
-    link, asked = client._link, list[list[int]]()
+    link, asked = client._connection, list[list[int]]()
     opened = [Session(link, n, 60.0, now(), client.sessions._live_sessions) for n in range(1, 2501)]
-    monkeypatch.setattr(link.conversation, "submit", lambda call: asked.append(call.body.leases))
+    monkeypatch.setattr(link.protocol_state, "submit", lambda call: asked.append(call.body.leases))
     link.heartbeat._renew(now() + 40.0, 0.0)
     monkeypatch.undo()
     assert [len(leases) for leases in asked] == [1000, 1000, 500]

@@ -116,7 +116,7 @@ async def test_a_slow_cluster_is_not_called_a_blocked_event_loop(
     coordinator_client: Client,
 ) -> None:
     """The answer that opens the session arrives only after its TTL."""
-    session = Session(coordinator_client._link, 1, 600, now() - 1200, {})
+    session = Session(coordinator_client._connection, 1, 600, now() - 1200, {})
     assert not session.alive
     assert not session._renewal.stall
 

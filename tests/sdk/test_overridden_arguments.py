@@ -10,7 +10,10 @@ from coordinator_sdk import Client, InvalidRequest, RetryPolicy, sync
 
 @pytest.mark.parametrize("timeout", [2, None])
 def test_a_policy_keeps_the_timeout(timeout: float | None) -> None:
-    assert Client(timeout=timeout, retry=RetryPolicy(cap=1))._link.conversation.timeout == timeout
+    assert (
+        Client(timeout=timeout, retry=RetryPolicy(cap=1))._connection.protocol_state.timeout
+        == timeout
+    )
 
 
 def test_a_policy_has_no_clock_of_its_own() -> None:
@@ -41,4 +44,4 @@ def test_a_retry_that_is_no_policy_is_refused(kind: Any, retry: Any) -> None:
 
 @pytest.mark.parametrize("retry", [0, False, {}])
 def test_a_false_retry_means_the_default(retry: Any) -> None:
-    assert Client(retry=retry)._link.policy == RetryPolicy()
+    assert Client(retry=retry)._connection.policy == RetryPolicy()

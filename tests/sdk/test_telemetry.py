@@ -113,7 +113,7 @@ async def test_telemetry_errors_do_not_fail_operations(
 
 async def test_without_telemetry_the_connection_is_not_wrapped() -> None:
     """A client that is not measured has the plain connection."""
-    assert type(Client()._link) is ClusterConnection
+    assert type(Client()._connection) is ClusterConnection
 
 
 def test_telemetry_must_be_a_list() -> None:

@@ -118,9 +118,9 @@ async def test_the_cluster_refuses_a_wildcard_unless_the_instance_already_runs(
     async with client.sessions.open() as session:
         request = ServiceRegister("default", "raw", session.id, "a", "0.0.0.0", 80)
         with pytest.raises(InvalidRequest):
-            await client._link.call(request)
+            await client._connection.call(request)
         request.renews = session.id
-        await client._link.call(request)
+        await client._connection.call(request)
 
 
 async def test_a_port_gets_no_traffic_while_its_description_is_refused(client: Client) -> None:
@@ -234,7 +234,7 @@ async def test_connecting_raises_what_only_the_cluster_refuses(
     with pytest.raises(InvalidRequest):
         async with client:
             pytest.fail("the program has started")
-    assert client._link.closed
+    assert client._connection.closed
 
 
 @pytest.mark.usefixtures("patient")

@@ -36,18 +36,18 @@ INTERFACE = [
     Allowed(
         "_grants consumers jobs services signals",
         "_borrow _live _open _in_next_cluster _keep _in_use _users _end _close_in_background "
-        "_explain _releases _link _is_lost_early _registrations",
+        "_explain _releases _connection _is_lost_early _registrations",
         "What is attached to a session borrows it, keeps it open and reports its loss.",
     ),
     Allowed(
         "cache config contrib services testing web",
-        "_link _further_link _endpoints _reporter",
+        "_connection _further_connection _endpoints _reporter",
         "These ask their client for its current connection, which a fork replaces, and settings.",
     ),
     Allowed(
         "client _parts",
-        "_make_part _make_link _link _client _start_over _start_workers _stop_workers _settle "
-        "_remind_later _close _answers",
+        "_make_part _make_connection _connection _client _start_over _start_workers "
+        "_stop_workers _settle _remind_later _close _answers",
         "The client creates its parts and runs their life cycle.",
     ),
     Allowed(
@@ -73,7 +73,9 @@ INTERFACE = [
     Allowed("picker", "_awaits_worker", "Calls by name share this rule with the agent's DNS."),
     Allowed(SERVER, "_can_take_over", "The agent's DNS shares this rule with calls by name."),
     Allowed("picker", "_receives_traffic", "Calls by name share this rule with DNS and the agent."),
-    Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
+    Allowed(
+        "topics", "_connection _in_next_cluster", "Handlers follow sessions to a restored cluster."
+    ),
     Allowed("_connection services", "_jump_over", "The greeting says what a failover has lost."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
     Allowed("_connection", "_path _read_file", "A connection follows its credential's file."),
@@ -92,7 +94,7 @@ INTERFACE = [
     ),
     Allowed(
         "_internal",
-        "_link _reporter _end _set_failure _describe _ticket _client",
+        "_connection _reporter _end _set_failure _describe _ticket _client",
         "This module is the interface for the agent and the CLI.",
     ),
     Allowed(SERVER, "_internal", "The agent and the CLI reach the SDK's objects only through it."),
@@ -246,19 +248,20 @@ def test_everything_declared_is_used():
 
 def test_foreign_accesses_are_found_and_compared_with_the_interface():
     texts = {
-        f"{SDK}client.py": "class Client:\n def f(self): self._link = self._secret = 1",
+        f"{SDK}client.py": "class Client:\n def f(self): self._connection = self._secret = 1",
         f"{SDK}_parts/part.py": "class Part:\n _namespace: str",
-        f"{SDK}kv/a.py": "class KV(Part):\n _link = 1\n def f(self): self._namespace",
-        f"{SDK}kv/b.py": "kv._link, other._namespace, sys._getframe, x._secret, x._client._link",
-        "coordinator/cli/a.py": "from coordinator_sdk._parts import part\nclient._link",
+        f"{SDK}kv/a.py": "class KV(Part):\n _connection = 1\n def f(self): self._namespace",
+        f"{SDK}kv/b.py": "kv._connection, other._namespace, sys._getframe, x._secret, "
+        "x._client._connection",
+        "coordinator/cli/a.py": "from coordinator_sdk._parts import part\nclient._connection",
     }
     found = foreign_accesses([Source(path, text, ast.parse(text)) for path, text in texts.items()])
     assert sorted(access[:2] for access in found) == [
-        (SERVER, "_link"),
+        (SERVER, "_connection"),
         (SERVER, "_parts"),
-        ("kv", "_link"),
+        ("kv", "_connection"),
         ("kv", "_secret"),
     ]
-    interface = [Allowed("kv web", "_link _gone", ""), Allowed(SERVER, ANY, "")]
+    interface = [Allowed("kv web", "_connection _gone", ""), Allowed(SERVER, ANY, "")]
     assert [access.name for access in undeclared(found, interface)] == ["_secret"]
     assert unused(found, interface) == ["web", "_gone"]

@@ -92,8 +92,8 @@ class ApplicationFailures:
 
         self._tasks.append(asyncio.create_task(flap()))
         # Like a crashed process, this leaves a session behind that nothing renews.
-        opened = await client._link.call(SessionOpen(10_000))
-        await client._link.call(ServiceRegister("default", "mail", opened.session, "mail-0"))
+        opened = await client._connection.call(SessionOpen(10_000))
+        await client._connection.call(ServiceRegister("default", "mail", opened.session, "mail-0"))
 
     async def _break_consumers(self, client: Client, stack: contextlib.AsyncExitStack) -> None:
         async def hang(message: ReceivedMessage) -> None:
@@ -131,7 +131,7 @@ class ApplicationFailures:
 
         await client.schedules.ready()
         # A schedule stays when its last worker has stopped.
-        await client._link.call(ScheduleSet("default", "send-digest", "5s"))
+        await client._connection.call(ScheduleSet("default", "send-digest", "5s"))
 
     async def _clean_up(self, client: Client) -> None:
         async with client.services.register("mail", instance="mail-0", address="127.0.0.1", port=1):

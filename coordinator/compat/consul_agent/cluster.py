@@ -145,7 +145,7 @@ class Cluster:
         watch, stream = _internal.watch_namespace(self.client)
         async with watch:
             async for item in watch:
-                current = _internal.connection_of(self.client).conversation.cluster
+                current = _internal.connection_of(self.client).protocol_state.cluster
                 if item.revision < seen or cluster not in (0, current):
                     raise ClusterMismatch("the cluster was emptied or restored")
                 self._stream = stream

@@ -1,4 +1,4 @@
-"""The connection to the cluster: `connection` does the I/O, `conversation` keeps the state.
+"""The connection to the cluster: `connection` does the I/O, `protocol_state` keeps the state.
 
 A URL is not a member. It may be a load balancer, so the client judges each connection by its own
 greeting. A URL that was learned from the cluster may be unreachable, so it is tried beside the
@@ -7,16 +7,16 @@ given ones.
 States
 ------
 
-*Connecting* (`Conversation.greeted` is false)
+*Connecting* (`ProtocolState.greeted` is false)
     Calls wait, and leases are suspended. `reconnect` tries the standby, and then the endpoints. The
     first greeting leads to *serving*, or to *leaderless* if its member has no leader.
-*Serving* (`Conversation.is_registered`)
+*Serving* (`ProtocolState.is_registered`)
     All calls are sent. A broken socket, a silent member (`heartbeat`) or a failed renewal leads to
     *connecting*. A slow call does not: a member that has stalled reports that it has no leader.
 *Leaderless* (`LeaderSearch.since`)
     Reads are sent, and changes wait. Finding another member with a leader leads to *moving*. If
     this member finds one, a registered client is *serving* again, and any other is *moving*.
-*Forgotten* (`Conversation.is_forgotten`)
+*Forgotten* (`ProtocolState.is_forgotten`)
     The cluster has dropped its record of the client. New changes wait. Once those in flight are
     answered, the client is *moving*, because only a greeting registers it.
 *Moving* (`ClusterConnection._is_moving`)

@@ -21,8 +21,8 @@ from ..protocol.auth import Login
 from ..protocol.codec import MSGPACK
 from .calls import note_failure, single_attempt
 from .clock import now
-from .conversation import NEVER
 from .process import generator
+from .protocol_state import NEVER
 
 if TYPE_CHECKING:
     from ..protocol.cluster import HelloResult
@@ -42,14 +42,14 @@ class Authentication:
     def __init__(self, connection: ClusterConnection) -> None:
         self._connection = connection
         self._credentials = credentials = connection.credentials
-        self._conversation = conversation = connection.conversation
+        self._protocol_state = protocol_state = connection.protocol_state
         self._task: asyncio.Task[None] | None = None
         self._failure: CoordinatorError | None = None
         self._failures = 0
         self._retry_at = 0.0
-        conversation.reauth.is_wanted = credentials.is_wanted
-        conversation.reauth.advised = credentials.advised
-        conversation.reauth.rotation_pause = credentials.rotation_pause
+        protocol_state.reauth.is_wanted = credentials.is_wanted
+        protocol_state.reauth.advised = credentials.advised
+        protocol_state.reauth.rotation_pause = credentials.rotation_pause
 
     async def introduce(
         self, socket: WebSocket, proof: Proof | None, timeouts: ConnectTimeouts
@@ -65,9 +65,9 @@ class Authentication:
             greeting: asyncio.Future[HelloResult] = _quiet_future()
             sent_at = now()
             call = None if proof is None else single_attempt(proof, answer, NEVER)
-            floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
+            floor, batch = self._protocol_state.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
-            # Other attempts share the conversation, so this one ends only its own calls.
+            # Other attempts share the protocol state, so this one ends only its own calls.
             end_calls = partial(self._end_calls, [id for id, _ in batch])
             socket.lost.add_done_callback(end_calls)
             try:
@@ -88,7 +88,7 @@ class Authentication:
     def _end_calls(self, ids: list[int], lost: asyncio.Future[Exception]) -> None:
         reason = lost.result() if lost.done() else "the connection attempt was aborted"
         for id in ids:
-            self._conversation.refuse(id, ConnectionLost(f"the connection broke: {reason}"))
+            self._protocol_state.refuse(id, ConnectionLost(f"the connection broke: {reason}"))
 
     async def _await_proof(self, proof: Proof, answer: asyncio.Future[Any], sent_at: float) -> bool:
         """Wait for the answer to a proof; return False if another proof should be tried."""
@@ -109,13 +109,13 @@ class Authentication:
 
     def prove_if_due(self, at: float) -> None:
         """Authenticate again if the token is due for renewal, or the cluster asked for it."""
-        reauth = self._conversation.reauth
+        reauth = self._protocol_state.reauth
         if self._task is not None or not (reauth.is_requested or self._credentials.is_due(at)):
             return
         is_backing_off = self._failure is not None and at < self._retry_at
         if reauth.is_requested and is_backing_off and not self._credentials.has_file_changed():
             if isinstance(self._failure, Unauthenticated):
-                self._conversation.proved(self._failure)
+                self._protocol_state.proved(self._failure)
             return
         reauth.is_requested = False
         loop = asyncio.get_running_loop()
@@ -128,7 +128,7 @@ class Authentication:
             while (proof := await credentials.proof(now(), is_renewal=True)) is not None:
                 answer = _quiet_future()
                 sent_at = now()
-                self._conversation.submit(single_attempt(proof, answer, ANSWER_SECONDS_MAX))
+                self._protocol_state.submit(single_attempt(proof, answer, ANSWER_SECONDS_MAX))
                 self._connection.wake()
                 is_done = await self._await_proof(proof, answer, sent_at)
                 if is_done or not isinstance(proof, Login):
@@ -143,20 +143,20 @@ class Authentication:
             self._failure = failure
             self._retry_at = now() + self._connection.policy.pause(self._failures, generator.random)
             credentials.postpone(self._retry_at, failure)
-        if self._conversation.greeted:
+        if self._protocol_state.greeted:
             if failure is None or isinstance(failure, Unauthenticated):
-                self._conversation.proved(failure)
+                self._protocol_state.proved(failure)
             else:  # The failure may be temporary, so the held calls keep waiting.
-                self._conversation.reauth.is_requested = bool(self._conversation.reauth.calls)
+                self._protocol_state.reauth.is_requested = bool(self._protocol_state.reauth.calls)
         if isinstance(failure, ConnectFailed):
             self._end_denied_streams()
         self._connection.wake()
 
     def _end_denied_streams(self) -> None:
         """End the streams of a revoked token, because the token function offers no other."""
-        for call in self._conversation.reauth.calls:
+        for call in self._protocol_state.reauth.calls:
             if call.denial is not None:
-                self._conversation.refuse(call.id, call.denial)
+                self._protocol_state.refuse(call.id, call.denial)
 
     def stop(self) -> None:
         """Cancel a proof in progress."""

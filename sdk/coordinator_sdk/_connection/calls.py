@@ -194,7 +194,7 @@ class UncancellableSink:
 class Sink:
     """The sink of a request that the client sends by itself; subclasses override what they need.
 
-    It discards the answer, but the conversation logs a missing permission.
+    It discards the answer, but the protocol state logs a missing permission.
     """
 
     def done(self) -> bool:

@@ -1,7 +1,7 @@
 """The client's end of a stream: buffering, flow control and resumption.
 
 Pure. A stream buffers items until its reader takes them; for each one taken the server gets
-*credit*, the right to send one more. After a broken connection the conversation reopens it with
+*credit*, the right to send one more. After a broken connection the protocol state reopens it with
 `ClientStream.request`, which asks for exactly what has not been received yet.
 """
 

@@ -22,7 +22,7 @@ from .calls import DISCARD, RenewalSink, single_attempt
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .conversation import Conversation
+    from .protocol_state import ProtocolState
     from .renewal import LeaseRenewals
     from .standby import Standby
 
@@ -56,14 +56,14 @@ class Poller(Protocol):
     on_connect: Callable[[], None]
 
     def poll(self, at: float) -> None:
-        """Queue its requests in the conversation, and advance `due_at`."""
+        """Queue its requests in the protocol state, and advance `due_at`."""
 
 
 class Heartbeat:
     """Decides when a client sends a heartbeat, and when it gives up on a silent member.
 
     Args:
-        conversation: Takes the requests.
+        protocol_state: Takes the requests.
         renewals: The leases to renew.
         others: Asks the other members, with which a new client compares its own.
         now: The clock, for the sinks of renewals.
@@ -76,7 +76,7 @@ class Heartbeat:
 
     def __init__(
         self,
-        conversation: Conversation,
+        protocol_state: ProtocolState,
         renewals: LeaseRenewals,
         others: Standby,
         now: Callable[[], float],
@@ -84,7 +84,7 @@ class Heartbeat:
         self.pollers: list[Poller] = []
         self.heard_at = 0.0
         self.is_indirect = False
-        self._conversation = conversation
+        self._protocol_state = protocol_state
         self._renewals = renewals
         self._others = others
         self._now = now
@@ -126,9 +126,9 @@ class Heartbeat:
 
     def send_due(self, at: float) -> bool:
         """Queue the heartbeat if it is due; return whether anything was queued."""
-        conversation = self._conversation
+        protocol_state = self._protocol_state
         soon = at + EARLY_SECONDS
-        queued = len(conversation.queue)
+        queued = len(protocol_state.queue)
         quiet = self._quiet_seconds()
         pollers = [poller for poller in self.pollers if poller.due_at <= soon]
         is_watching = self._is_watching()
@@ -138,11 +138,11 @@ class Heartbeat:
             # The member's last frame was not the answer, so its silence is suspect at once.
             self._asked_at = self._asked_at or self.heard_at
         is_quiet = is_watching and not self._asked_at and soon >= self._test_time(quiet)
-        if conversation.greeted:  # The renewal goes first, so that the polls share its answer.
+        if protocol_state.greeted:  # The renewal goes first, so that the polls share its answer.
             self._renew(at, quiet if pollers or is_quiet else 0.0)
         for poller in pollers:
             poller.poll(at)
-        if len(conversation.queue) > queued:
+        if len(protocol_state.queue) > queued:
             self._asked_at = self._asked_at or at
         elif is_quiet:
             self._ping(at, quiet)
@@ -152,7 +152,7 @@ class Heartbeat:
                 self._ping(at, quiet - waited)
         if soon >= self._comparison_time():
             self._compare(at)
-        return len(conversation.queue) > queued
+        return len(protocol_state.queue) > queued
 
     def is_unanswered(self, at: float) -> bool:
         """Whether the member has been silent for so long that the client should leave it."""
@@ -169,9 +169,9 @@ class Heartbeat:
 
     def _is_watching(self) -> bool:
         """Whether there is a member on which leases, streams or calls depend."""
-        conversation = self._conversation
-        return conversation.greeted and (
-            conversation.has_streams() or bool(self._renewals) or conversation.busy()
+        protocol_state = self._protocol_state
+        return protocol_state.greeted and (
+            protocol_state.has_streams() or bool(self._renewals) or protocol_state.busy()
         )
 
     def _quiet_seconds(self) -> float:
@@ -181,7 +181,7 @@ class Heartbeat:
 
     def _test_time(self, quiet: float) -> float:
         """Return when to test a silent member; one that is only slow gets ever fewer pings."""
-        sent_at = self._conversation.waiting_since()
+        sent_at = self._protocol_state.waiting_since()
         if sent_at is None or self._others.can_compare() or not self._others.knows_another():
             return self.heard_at + quiet
         pause = max(SILENT_CALL_SECONDS - quiet, self.heard_at - sent_at)
@@ -202,7 +202,7 @@ class Heartbeat:
 
     def _comparison_time(self) -> float:
         """Return when the next step of a comparison is due; infinite if there is none."""
-        sent_at = self._conversation.waiting_since()
+        sent_at = self._protocol_state.waiting_since()
         if sent_at is None or sent_at > self._uploaded_at:
             self._upload_bytes = 0
         if sent_at is None or not self._others.can_compare():
@@ -230,7 +230,7 @@ class Heartbeat:
         self._send_ping(timeout)
 
     def _send_ping(self, timeout: float) -> None:
-        self._conversation.submit(single_attempt(Ping(), DISCARD, 2 * timeout))
+        self._protocol_state.submit(single_attempt(Ping(), DISCARD, 2 * timeout))
 
     def _renew(self, at: float, ahead: float) -> None:
         renewals = self._renewals
@@ -240,5 +240,5 @@ class Heartbeat:
             sink = RenewalSink(renewals, leases, self._now)
             limit = (renewals.shortest_ttl() or 0.0) / (1 if at < renewals.slow_until else 2)
             sink.call = single_attempt(LeaseKeepAlive(leases), sink, limit)
-            self._conversation.submit(sink.call)
+            self._protocol_state.submit(sink.call)
             self._last_renewal = sink

@@ -1,4 +1,4 @@
-"""The sockets that do not carry the conversation: those that are still opening, and the standby.
+"""The sockets that do not carry the protocol state: those that are still opening, and the standby.
 
 A handshake is the costliest thing that a client asks of a member. So it belongs to the client, and
 not to the attempt that began it: whoever needs that member next continues on the same *line*.
@@ -32,7 +32,7 @@ _PROOF_ID, _HELLO_ID = 2**52, 2**52 + 1
 
 
 class Line:
-    """A socket that connects in the background, and whose frames bypass the conversation.
+    """A socket that connects in the background, and whose frames bypass the protocol state.
 
     Attributes:
         socket: The socket.
@@ -84,9 +84,9 @@ class Line:
             if self._connection.needs_check(endpoint):
                 from .cluster_check import check_cluster  # Few clients ever need it.
 
-                conversation = self._connection.conversation
+                protocol_state = self._connection.protocol_state
                 # A member that is stopping announces the others without a greeting.
-                cluster = conversation.cluster or conversation.header.cluster
+                cluster = protocol_state.cluster or protocol_state.header.cluster
                 async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
                     await check_cluster(self.socket, cluster)
         except BaseException:
@@ -115,7 +115,7 @@ class Line:
             self._answer = asyncio.get_running_loop().create_future()
             token = self._connection.credentials.token
             proof: list[tuple[int, Struct]] = [(_PROOF_ID, Reauthenticate(token))] if token else []
-            cluster = self._connection.conversation.cluster
+            cluster = self._connection.protocol_state.cluster
             hello = Hello(cluster=cluster, features=[STANDBY, SILENT_MEMBERS])
             self.socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
         answer = self._answer
@@ -141,7 +141,7 @@ class Line:
             raise ConnectionLost(f"the server sent invalid data: {error}") from None
 
     def promote(self) -> WebSocket:
-        """Pass all further frames to the conversation, and return the socket."""
+        """Pass all further frames to the protocol state, and return the socket."""
         self.socket.on_message = self._on_message
         return self.socket
 

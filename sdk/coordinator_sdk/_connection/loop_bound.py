@@ -176,15 +176,19 @@ def begun_connections() -> list[LoopBound]:
 
 def _forked() -> None:
     """In a forked child, abandon the parent's connections and prepare their successors."""
-    for link in begun_connections():
-        _inherited.append(link)
-        if not link.closed and not link._is_replaced and link.make_successor is not None:
+    for connection in begun_connections():
+        _inherited.append(connection)
+        if (
+            not connection.closed
+            and not connection._is_replaced
+            and connection.make_successor is not None
+        ):
             with contextlib.suppress(ClientClosed):
-                link.make_successor()
-        link.closing = link.closed = True
-        link._sever("the process was forked")
+                connection.make_successor()
+        connection.closing = connection.closed = True
+        connection._sever("the process was forked")
         # Only the parent renews them. Their loss is never handled, as that would send releases.
-        for renewal in link.renewals.by_lease.values():
+        for renewal in connection.renewals.by_lease.values():
             renewal.record_reason("it belongs to the parent of this forked process")
     _begun.clear()
 

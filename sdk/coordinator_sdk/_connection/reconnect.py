@@ -202,7 +202,7 @@ class Connector:
             self.sockets.add(line.promote())
             async with self.timeouts.after(max(share, ATTEMPT_SECONDS_MAX)):
                 result = await self._authentication.introduce(socket, proof, self.timeouts)
-            self._connection.conversation.greet(result, now())
+            self._connection.protocol_state.greet(result, now())
         except _FAILURES as error:
             line.close()
             is_timeout = isinstance(error, TimeoutError)
@@ -220,7 +220,7 @@ class Connector:
 
     def end_attempts(self) -> None:
         """End all open attempts except the calling one; unfinished handshakes become spares."""
-        # Abort the sockets at once: the conversation must get no frame from two members.
+        # Abort the sockets at once: the protocol state must get no frame from two members.
         for socket in self.sockets:
             socket.abort(ConnectionLost("the connection was not established"))
         for attempt in self._attempts:
@@ -239,12 +239,12 @@ class Connector:
             self._reached_at = now()
         urls = [each.url for each in self._rotation.all]
         self._outage.add(endpoint.url, error, now(), urls, is_refusal=is_refusal)
-        self._connection.conversation.last_error = error
+        self._connection.protocol_state.last_error = error
 
     def _is_final(self, error: Exception, is_tls_error: bool) -> TypeGuard[CoordinatorError]:
         """Whether an endpoint's refusal is permanent, so that retrying is pointless."""
         if is_tls_error:  # A client that was connected before waits for a fixed certificate.
-            return not self._connection.conversation.client
+            return not self._connection.protocol_state.client
         return isinstance(error, CoordinatorError) and not (
             error.retryable or isinstance(error, TRANSIENT_ERRORS)
         )

@@ -110,10 +110,10 @@ class Body:
 class ThreadBody:
     """The body of a synchronous ``with``, which can be reported but not cancelled."""
 
-    __slots__ = ("_link", "_thread", "_timer")
+    __slots__ = ("_connection", "_thread", "_timer")
 
-    def __init__(self, thread: int, link: ClusterConnection) -> None:
-        self._link = link
+    def __init__(self, thread: int, connection: ClusterConnection) -> None:
+        self._connection = connection
         self._thread = thread
         self._timer: asyncio.Handle | None = None
 
@@ -128,7 +128,9 @@ class ThreadBody:
     def _report_thread(self, message: str) -> None:
         frame = innermost_frames().get(self._thread)  # Greenlets are not listed.
         may_be_in_call = frame is None or frame.f_globals.get("__name__") == _WAITING_MODULE
-        if may_be_in_call and self._link.stands_still:  # The thread has had no chance to check.
+        if (
+            may_be_in_call and self._connection.stands_still
+        ):  # The thread has had no chance to check.
             self._timer = None
             self.cancel(message)
             return

@@ -37,7 +37,7 @@ class Held:
         self.name: str = name
         self.lost: asyncio.Event = LossEvent(self)
         self._reason_lost: str = ""
-        self._link = domain._link
+        self._connection = domain._connection
         self._sessions = domain._sessions
         self._namespace = domain._namespace
         self._owner = owner
@@ -81,9 +81,9 @@ class Held:
     def _handle_losses(self) -> None:
         """Handle the losses that the program may already know of; runs in the event loop."""
         # The session has a newer connection if this object has outlived an event loop.
-        link = self._link if self._session is None else self._session._link
-        if link.deferred_losses:
-            link.handle_losses()
+        connection = self._connection if self._session is None else self._session._connection
+        if connection.deferred_losses:
+            connection.handle_losses()
 
     @property
     def _title(self) -> str:

@@ -16,7 +16,7 @@ from ..errors import InvalidRequest, Misdirected, NotHeld
 from ..protocol._owners import Target, part_number
 from .cancel_on_loss import INTERRUPTIONS, Body, ThreadBody
 from .handover import Replaceable
-from .steps import Step, is_running, steps_marked, steps_under
+from .thread_calls import ThreadCall, is_running, steps_marked, thread_calls_under
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -50,7 +50,7 @@ class Serving(Replaceable):
                 process, or another worker serves the same shards on its port.
         """
         self.check()
-        self._link.workers.instances.check_can_announce()
+        self._connection.workers.instances.check_can_announce()
         if self._gate is not None:
             raise InvalidRequest(f"{self._full_name} is being served already: call serve() once")
         self._gate = gate = Gate(self)
@@ -108,21 +108,21 @@ class Gate:
         self.aborted = asyncio.Event()
         self.refusal: InvalidRequest | None = None
         self.slot = Slot(lambda _: None, None, None)
-        self._instances = grant._link.workers.instances
+        self._instances = grant._connection.workers.instances
         self._requests: dict[Body | ThreadBody, object] = {}
         """The running requests, with the marks of their steps."""
-        self._steps: set[Step] = set()
+        self._steps: set[ThreadCall] = set()
         """What overdue requests were running in threads when they were canceled."""
         self._on_idle: list[Callable[[], object]] = []
 
     @staticmethod
-    def admit(link: ClusterConnection, target: Target, request: Body | ThreadBody) -> Gate:
+    def admit(connection: ClusterConnection, target: Target, request: Body | ThreadBody) -> Gate:
         """Count a request as running until `leave`.
 
         Raises:
             Misdirected: This process does not serve its target.
         """
-        claim = link.workers.instances.claims.get(target.claim)
+        claim = connection.workers.instances.claims.get(target.claim)
         gate: Gate | None = claim and claim.grants.get(part_number(target.key, claim.parts))
         if gate is None or not gate.grant.held:
             raise _refusal(target)
@@ -177,7 +177,7 @@ class Gate:
         """Cancel the requests that outlast the grace period, because nobody serves meanwhile."""
         if not self._requests:
             return
-        workers, loop = self.grant._link.workers, asyncio.get_running_loop()
+        workers, loop = self.grant._connection.workers, asyncio.get_running_loop()
         slot = Slot(workers.slots.discard, self._cancel_overdue, None)
         workers.slots.add(slot)  # A shutdown cancels it after a grace period of its own.
 
@@ -220,14 +220,14 @@ class Gate:
 
 
 @contextlib.asynccontextmanager
-async def admitted(link: ClusterConnection, target: Target) -> AsyncIterator[Any]:
+async def admitted(connection: ClusterConnection, target: Target) -> AsyncIterator[Any]:
     """Run the body of an ``async with`` as a request, and give it its target's grant."""
     task = asyncio.current_task()
     assert task is not None
     request = Body(task)
-    gate = Gate.admit(link, target, request)
+    gate = Gate.admit(connection, target, request)
     try:
-        with steps_under(gate.grant._ticket) as gate._requests[request]:
+        with thread_calls_under(gate.grant._ticket) as gate._requests[request]:
             yield gate.grant
     except BaseException as error:
         gate.leave(request, error)

@@ -155,14 +155,14 @@ class Ticket(Held):
                 session.id, None if left is None else to_milliseconds(left, "timeout")
             )
 
-        self._outcome = self._link.create_future()
+        self._outcome = self._connection.create_future()
         stream = self._stream = TicketStream(self, acquire)
         session.attach(self)
         try:
             if self._given_owner is not None:
                 await self._wait_for_releases(session, self._outcome)
             if session.alive:
-                self._link.open(self._stream)
+                self._connection.open(self._stream)
             else:
                 self.session_lost(session.reason or "it has ended")
             ticket = await self._outcome
@@ -170,7 +170,7 @@ class Ticket(Held):
             self._stop_following(session)
             # A ticket that is in the queue stays there when the right to follow it is revoked.
             may_exist = stream.has_ticket or not isinstance(error, NotApplied)
-            if may_exist and not self._link.closed:
+            if may_exist and not self._connection.closed:
                 self._cancel_ticket()
             raise
         if ticket.state != GRANTED:
@@ -205,7 +205,7 @@ class Ticket(Held):
         if self._given_owner is None or self._session is None:
             return None
         releases, keys = self._session._releases, self._owner_keys
-        ended: asyncio.Future[None] = self._link.own_loop.create_future()
+        ended: asyncio.Future[None] = self._connection.own_loop.create_future()
         for key in keys:
             releases.setdefault(key, set()).add(ended)
 
@@ -249,7 +249,7 @@ class Ticket(Held):
     def _stop_following(self, session: Session) -> None:
         session.detach(self)
         if self._stream is not None:
-            self._link.close_stream(self._stream)
+            self._connection.close_stream(self._stream)
             self._stream = None
 
     # ------------------------------------------------------------- losing
@@ -258,21 +258,23 @@ class Ticket(Held):
         """Handle the loss of the session: lose the grant, or stop waiting for it."""
         if self._state == WAITING:
             if self._outcome is not None and not self._outcome.done():
-                is_closing = self._link.closing
+                is_closing = self._connection.closing
                 error = SessionLost(f"the session was lost: {reason}")
-                self._outcome.set_exception(self._link.not_connected() if is_closing else error)
+                self._outcome.set_exception(
+                    self._connection.not_connected() if is_closing else error
+                )
             return
         session = self._session
         if self._state == HELD and session and not (session.is_ended or session._is_lost_early):
             # The cluster may still have the session.
             with contained("releasing a lost grant"):
-                release_in_background(self._link, self._make_release(session))
+                release_in_background(self._connection, self._make_release(session))
         self._lose(f"its session was lost: {reason}")
 
     def _lose_soon(self, reason: str) -> None:
         """Lose the grant; if `_acquire` has yet to wake up and mark it as held, let it do so."""
         if self._state == WAITING:
-            self._link.loop.call_soon(self._lose, reason)
+            self._connection.loop.call_soon(self._lose, reason)
         else:
             self._lose(reason)
 
@@ -287,7 +289,7 @@ class Ticket(Held):
         # A lost session reports all its losses together.
         if not is_handled(self._session.lost) and self._title:
             text = f"{self._title} was revoked: {reason}"
-            self._link.reporter.report("taken_away", text, lost=[self._title], reason=reason)
+            self._connection.reporter.report("taken_away", text, lost=[self._title], reason=reason)
 
     def _give_up(self, reason: str) -> None:
         """Lose the grant although the cluster still has it, and withdraw its ticket."""
@@ -305,21 +307,21 @@ class Ticket(Held):
 
     def _cancel_ticket(self) -> None:
         """Withdraw the ticket, and retry without limit, or nobody would release its grant."""
-        release_in_background(self._link, self._make_cancel(), on_end=self._track_release())
+        release_in_background(self._connection, self._make_cancel(), on_end=self._track_release())
 
     async def _send_release(
         self, session: Session, request: ChangeRequest[Any], wait: bool
     ) -> bool:
         """Free the ticket; return False if a confirmation was awaited and did not come."""
         if not wait and self._given_owner is None and not self._is_token_in_doubt:
-            release_in_background(self._link, request, lambda: session.alive)
+            release_in_background(self._connection, request, lambda: session.alive)
             self._state, self._token = FREE, 0
             return True
         self._state = _RELEASING
         session._users += 1  # `Session._in_use`, without the cost of a context manager.
         try:
             return await send_release(
-                self._link,
+                self._connection,
                 request,
                 lambda: session.alive,
                 None if self._given_owner is None else self._track_release(),

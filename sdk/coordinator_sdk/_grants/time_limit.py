@@ -27,15 +27,15 @@ class Countdown:
     """A running time limit; it calls ``give_up`` with the reason when the time is up."""
 
     def __init__(
-        self, link: ClusterConnection, seconds: float, give_up: Callable[[str], None]
+        self, connection: ClusterConnection, seconds: float, give_up: Callable[[str], None]
     ) -> None:
-        self._link = link
+        self._connection = connection
         self._give_up = give_up
         self._start(seconds)
 
     def _start(self, seconds: float) -> None:
         # This comes first, because it raises in another event loop.
-        self._timer = self._link.loop.call_later(seconds, self._expire)
+        self._timer = self._connection.loop.call_later(seconds, self._expire)
         self._seconds = seconds
         self._deadline = now() + seconds
 

@@ -46,10 +46,10 @@ class CallbackStream(ClientStream[T]):
 
 
 async def wait_for_item(
-    link: ClusterConnection, request: StreamRequest[T], matches: Callable[[T], bool]
+    connection: ClusterConnection, request: StreamRequest[T], matches: Callable[[T], bool]
 ) -> T:
     """Follow a stream, across reconnects, and return the first item that matches."""
-    result: asyncio.Future[T] = link.loop.create_future()
+    result: asyncio.Future[T] = connection.loop.create_future()
 
     def on_item(item: T) -> None:
         if not result.done() and matches(item):
@@ -60,8 +60,8 @@ async def wait_for_item(
             result.set_exception(error)
 
     stream = CallbackStream(request, on_item, on_error)
-    link.open(stream, NO_TIMEOUT)
+    connection.open(stream, NO_TIMEOUT)
     try:
         return await result
     finally:
-        link.close_stream(stream)
+        connection.close_stream(stream)

@@ -20,7 +20,7 @@ _log = logging.getLogger("coordinator_sdk")
 def holdings(sessions: Sessions) -> list[str]:
     """Describe a client's grants, registrations, dedicated sessions and leases; in its loop."""
     titles = [each._title for each in sessions._registrations if each._stays_registered]
-    for lease in sessions._link.renewals.by_lease:
+    for lease in sessions._connection.renewals.by_lease:
         session = sessions._live_sessions.get(lease)
         if session is None:
             titles.append(f"lease {lease:016x}")
@@ -53,6 +53,6 @@ def _remedies(sessions: Sessions) -> str:
     ]
     if ends:
         text += f"; to release its locks now, call {' and '.join(ends)} on another client"
-    if sessions._link.renewals.by_lease.keys() - sessions._live_sessions.keys():
+    if sessions._connection.renewals.by_lease.keys() - sessions._live_sessions.keys():
         text += "; a lease that should expire needs leases.grant(ttl, keepalive=False)"
     return text

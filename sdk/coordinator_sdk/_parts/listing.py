@@ -40,7 +40,7 @@ class Listing(ClientPart, Generic[InfoT]):
         """
         staleness_ms = to_milliseconds(max_staleness, "max_staleness")
         request = self._list_request(self._namespace, prefix, revision, serializable, staleness_ms)
-        return await fetch_all_pages(self._link, request, self._kind)
+        return await fetch_all_pages(self._connection, request, self._kind)
 
 
 class Grants(Listing[InfoT]):
@@ -68,6 +68,6 @@ class Grants(Listing[InfoT]):
             NotFound: There is no such schedule, or no run of the job.
         """
         staleness_ms = to_milliseconds(max_staleness, "max_staleness")
-        return await self._link.call(
+        return await self._connection.call(
             self._get_request(self._namespace, name, revision, serializable, staleness_ms)
         )

@@ -14,7 +14,7 @@ PAGE_ITEMS = 1000
 
 
 async def fetch_all_pages(
-    link: ClusterConnection, request: RepeatableRequest[Any], field: str
+    connection: ClusterConnection, request: RepeatableRequest[Any], field: str
 ) -> list[Any]:
     """Request a list page by page, and return all its items.
 
@@ -22,14 +22,14 @@ async def fetch_all_pages(
     list at a past revision is fetched in a single answer.
 
     Args:
-        link: The connection to use.
+        connection: The connection to use.
         request: The request, without ``limit`` and ``page``.
         field: The field of the answer that holds the items.
     """
     is_paged = not getattr(request, "revision", 0)
-    answer = await link.call(replace(request, limit=PAGE_ITEMS) if is_paged else request)
+    answer = await connection.call(replace(request, limit=PAGE_ITEMS) if is_paged else request)
     items: list[Any] = getattr(answer, field)
     while is_paged and answer.next:
-        answer = await link.call(replace(request, limit=PAGE_ITEMS, page=answer.next))
+        answer = await connection.call(replace(request, limit=PAGE_ITEMS, page=answer.next))
         items += getattr(answer, field)
     return items

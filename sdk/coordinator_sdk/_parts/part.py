@@ -33,8 +33,8 @@ class ClientPart(ExplainsAttributes):
     _client: Callable[[], Client]
     """Returns the client, to which a part refers only weakly."""
 
-    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
-        self._link = link
+    def __init__(self, connection: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        self._connection = connection
         self._sessions = sessions
         self._namespace = namespace
         self._answers: list[asyncio.Future[CoordinatorError | None]] = []
@@ -56,8 +56,8 @@ class ClientPart(ExplainsAttributes):
 class WorkerPart(ClientPart):
     """A part that runs a background task for each registered function while it is connected."""
 
-    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
-        super().__init__(link, sessions, namespace)
+    def __init__(self, connection: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(connection, sessions, namespace)
         self._starters: list[Callable[[], asyncio.Task[None]]] = []
         self._served: ClusterConnection | None = None
         """The connection for which the tasks were started."""
@@ -66,37 +66,41 @@ class WorkerPart(ClientPart):
     def _add_task(self, start: Callable[[], asyncio.Task[None]]) -> None:
         """Start a task now if the client is connected, and whenever it gets a new connection."""
         self._starters.append(start)
-        if self._served is self._link:
+        if self._served is self._connection:
             self._start_task(start)
-        elif self._link.is_begun and len(self._starters) == 1:
+        elif self._connection.is_begun and len(self._starters) == 1:
             self._remind_later()
 
     def _remind_later(self) -> None:
         def remind() -> None:
-            if self._served is None and not self._link.closed:
+            if self._served is None and not self._connection.closed:
                 logging.getLogger("coordinator_sdk").warning(UNSTARTED)
 
-        if self._starters and not self._link.own_loop.is_closed():
-            self._link.own_loop.call_later(REMIND_SECONDS, remind)
+        if self._starters and not self._connection.own_loop.is_closed():
+            self._connection.own_loop.call_later(REMIND_SECONDS, remind)
 
     def _expect_answer(self) -> Callable[[CoordinatorError | None], None]:
         """Return what a new worker calls once it is accepted, or with its final refusal."""
-        answer: asyncio.Future[CoordinatorError | None] = self._link.loop.create_future()
+        answer: asyncio.Future[CoordinatorError | None] = self._connection.loop.create_future()
         self._answers.append(answer)
 
         def answered(refusal: CoordinatorError | None) -> None:
             if not answer.done():
                 answer.set_result(refusal)
                 if refusal is not None and answer in self._answers:
-                    self._link.workers.cancel_block(refusal)
-            elif refusal is None and answer.result() and not self._link.workers.has_cancelled_block:
+                    self._connection.workers.cancel_block(refusal)
+            elif (
+                refusal is None
+                and answer.result()
+                and not self._connection.workers.has_cancelled_block
+            ):
                 # A missing permission has been granted. A canceled block must still raise it.
                 self._answers = [each for each in self._answers if each is not answer]
 
         return answered
 
     def _start_task(self, start: Callable[[], asyncio.Task[None]]) -> None:
-        workers = self._link.workers
+        workers = self._connection.workers
         if not workers.is_stopping:
             workers.expect_workers()
             context = context_without_span()
@@ -105,8 +109,8 @@ class WorkerPart(ClientPart):
 
     def _start_workers(self) -> None:
         """Start all tasks; called when the client has connected."""
-        if self._served is not self._link:
-            self._served = self._link
+        if self._served is not self._connection:
+            self._served = self._connection
             self._worker_tasks, self._answers = [], []
             for start in self._starters:
                 self._start_task(start)
@@ -120,7 +124,7 @@ class WorkerPart(ClientPart):
         tasks = [
             task for task in self._worker_tasks if task is not caller and task.get_loop() is loop
         ]
-        for slot in self._link.workers.slots:
+        for slot in self._connection.workers.slots:
             slot.is_cut_off |= slot.is_task_running
         running = [task for task in tasks if task.cancel()]
         if running:

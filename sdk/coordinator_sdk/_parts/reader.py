@@ -29,8 +29,8 @@ class Reader(WarnsIfUnused, Generic[T]):
     a retryable error, the next read tries again.
     """
 
-    def __init__(self, link: ClusterConnection, stream: ClientStream[Any]) -> None:
-        self._link = link
+    def __init__(self, connection: ClusterConnection, stream: ClientStream[Any]) -> None:
+        self._connection = connection
         self._stream = stream
         self._opened = False
 
@@ -42,7 +42,7 @@ class Reader(WarnsIfUnused, Generic[T]):
     @property
     def stands_still(self) -> bool:
         """Whether the stream is stalled: there is no connection, or the member has no leader."""
-        return self._link.stands_still
+        return self._connection.stands_still
 
     @property
     def closed(self) -> bool:
@@ -71,7 +71,7 @@ class Reader(WarnsIfUnused, Generic[T]):
     async def close(self) -> None:
         """End the stream."""
         self._creation_site = None
-        self._link.close_stream(self._stream)
+        self._connection.close_stream(self._stream)
         if self._stream.wake is not None:
             self._stream.wake()
 
@@ -84,7 +84,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         if not self._opened:
             self._opened = True
             self._stream.id, self._stream.error = 0, None
-            self._link.open(self._stream)
+            self._connection.open(self._stream)
 
     def _allow_retry(self, error: Exception) -> None:
         """Let the next read open the stream again, if this error has only delayed its start."""
@@ -99,7 +99,7 @@ class Reader(WarnsIfUnused, Generic[T]):
             raise ClientClosed(
                 "another task is already reading this iterator: create one iterator per task"
             )
-        waiter: asyncio.Future[None] = self._link.create_future()
+        waiter: asyncio.Future[None] = self._connection.create_future()
         stream.wake = MethodType(_wake, waiter)  # Cheaper than a partial, which is three objects.
         return waiter
 
@@ -122,7 +122,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         item = stream.items.popleft()
         stream.owed += 1
         if stream.owed * 2 >= stream.credit and (due := stream.credit_due()):
-            self._link.grant(stream, due)
+            self._connection.grant(stream, due)
         return item
 
     def __aiter__(self) -> Self:
@@ -139,10 +139,10 @@ class Reader(WarnsIfUnused, Generic[T]):
 
     def __del__(self) -> None:
         super().__del__()
-        if self._opened and not self._stream.done() and not self._link.closed:
-            loop = self._link.own_loop
+        if self._opened and not self._stream.done() and not self._connection.closed:
+            loop = self._connection.own_loop
             if not loop.is_closed():
-                loop.call_soon_threadsafe(self._link.close_stream, self._stream)
+                loop.call_soon_threadsafe(self._connection.close_stream, self._stream)
 
 
 class Receives(Generic[T]):

@@ -26,7 +26,7 @@ RETRY_SECONDS = 0.5
 
 
 async def send_release(
-    link: ClusterConnection,
+    connection: ClusterConnection,
     request: BaseRequest[Any],
     is_wanted: Callable[[], bool],
     on_end: Callable[[], None] | None = None,
@@ -42,23 +42,23 @@ async def send_release(
         CoordinatorError: The cluster refused it. Only after `Unauthenticated` is it still retried.
     """
     try:
-        link = link.here()
-        answer: asyncio.Future[Any] = link.own_loop.create_future()
-        link.measure(request, answer)
-        link.send_if_open(
-            request, _Release(link, request, is_wanted, answer, on_end), LEAVE_SECONDS
+        connection = connection.here()
+        answer: asyncio.Future[Any] = connection.own_loop.create_future()
+        connection.measure(request, answer)
+        connection.send_if_open(
+            request, _Release(connection, request, is_wanted, answer, on_end), LEAVE_SECONDS
         )
         await answer
     except CoordinatorError as error:
         # A client that belongs to another event loop has sent nothing, and will not retry.
-        if not _is_transient(error) or (isinstance(error, ClientClosed) and not link.closed):
+        if not _is_transient(error) or (isinstance(error, ClientClosed) and not connection.closed):
             raise
         return False
     return True
 
 
 def release_in_background(
-    link: ClusterConnection,
+    connection: ClusterConnection,
     request: BaseRequest[Any],
     is_wanted: Callable[[], bool] = lambda: True,
     on_end: Callable[[], None] | None = None,
@@ -67,7 +67,9 @@ def release_in_background(
 
     ``on_end`` is called once no further attempt will be made.
     """
-    link.send_if_open(request, _Release(link, request, is_wanted, None, on_end), NO_TIMEOUT)
+    connection.send_if_open(
+        request, _Release(connection, request, is_wanted, None, on_end), NO_TIMEOUT
+    )
 
 
 def _is_transient(error: BaseException) -> bool:
@@ -82,13 +84,13 @@ class _Release(Sink):
 
     def __init__(
         self,
-        link: ClusterConnection,
+        connection: ClusterConnection,
         request: BaseRequest[Any],
         is_wanted: Callable[[], bool],
         answer: asyncio.Future[Any] | None,
         on_end: Callable[[], None] | None,
     ) -> None:
-        self._link = link
+        self._connection = connection
         self._request = request
         self._is_wanted = is_wanted
         self._answer = answer
@@ -111,28 +113,28 @@ class _Release(Sink):
         # After any other error it may have been applied, and a retry's `NotHeld` would mislead.
         if not isinstance(exception, Exhausted) or now() + RETRY_SECONDS >= self._awaited_until:
             self._end_wait(exception)
-        if self._needs_retry(exception) and not self._link.closed:
-            self._backoff = self._backoff or Backoff(self._link.policy)
+        if self._needs_retry(exception) and not self._connection.closed:
+            self._backoff = self._backoff or Backoff(self._connection.policy)
             pause = self._backoff.next_pause()
             if self._waiter is not None:
                 pause = min(pause, RETRY_SECONDS)
-            self._link.own_loop.call_later(pause, self._resend, exception)
+            self._connection.own_loop.call_later(pause, self._resend, exception)
         else:
             self._end()
 
     def _needs_retry(self, error: BaseException) -> bool:
         if isinstance(error, Unauthenticated):
             # A new secret may still arrive in time to keep the session, and what it holds.
-            return bool(self._link.renewals.by_lease)
+            return bool(self._connection.renewals.by_lease)
         return _is_transient(error)
 
     def _resend(self, last_error: BaseException) -> None:
-        if self._link.closed or not self._is_wanted():
+        if self._connection.closed or not self._is_wanted():
             self._end_wait(last_error)
             self._end()
             return
         limit = NO_TIMEOUT if self._waiter is None else self._awaited_until - now()
-        self._link.send_if_open(self._request, self, limit)
+        self._connection.send_if_open(self._request, self, limit)
 
     def _end(self) -> None:
         on_end, self._on_end = self._on_end, None

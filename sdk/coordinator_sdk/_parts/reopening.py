@@ -28,18 +28,18 @@ class Reopener:
     """Keeps the stream of one owner open until the owner closes it.
 
     Args:
-        link: The connection that has the stream.
+        connection: The connection that has the stream.
         consequence: What the program misses without the stream; logged at its first error.
     """
 
-    def __init__(self, link: ClusterConnection, consequence: str) -> None:
-        self._link = link
+    def __init__(self, connection: ClusterConnection, consequence: str) -> None:
+        self._connection = connection
         self._consequence = consequence
         self._has_warned = False
 
     def reopen_later(self, stream: ClientStream[Any]) -> bool:
         """Reopen a failed stream after a pause; return False if it has ended for good."""
-        if self._link.closed or isinstance(stream.error, ClientClosed | ClusterMismatch):
+        if self._connection.closed or isinstance(stream.error, ClientClosed | ClusterMismatch):
             return False
         if not self._has_warned:
             self._has_warned = True
@@ -49,10 +49,10 @@ class Reopener:
         stream.id = 0
         stream.attempts += 1
         pause = _PAUSES.pause(stream.attempts, generator.random)
-        self._link.own_loop.call_later(pause, self._reopen, stream)
+        self._connection.own_loop.call_later(pause, self._reopen, stream)
         return True
 
     def _reopen(self, stream: ClientStream[Any]) -> None:
-        if stream.error is not None and not (stream.closed or self._link.closed):
+        if stream.error is not None and not (stream.closed or self._connection.closed):
             stream.error = None
-            self._link.open(stream, NO_TIMEOUT)
+            self._connection.open(stream, NO_TIMEOUT)

@@ -44,16 +44,16 @@ class Worker:
     """
 
     def __init__(
-        self, link: ClusterConnection, on_stop: Callable[[], object] | None = None
+        self, connection: ClusterConnection, on_stop: Callable[[], object] | None = None
     ) -> None:
         """Register a worker; it is stopping from the start if its client is.
 
         Args:
-            link: The connection of its client.
+            connection: The connection of its client.
             on_stop: Called once, when `is_stopping` becomes true later. It stops taking, returns
                 the items that have not started, and wakes waiting readers.
         """
-        self._workers: Workers = link.workers
+        self._workers: Workers = connection.workers
         self._on_stop = on_stop
         self._slots: set[Slot] = set()
         self._lanes: dict[asyncio.Task[None] | None, list[Slot]] = {}

@@ -60,7 +60,7 @@ class _SharedCopy:
             namespace = cache._scope.namespace
             picker = ExpiryPicker(
                 service,
-                lambda ids: cache._link.call_unasked(ServiceHistory(namespace, service, ids)),
+                lambda ids: cache._connection.call_unasked(ServiceHistory(namespace, service, ids)),
                 keep_seconds,
                 zone=zone,
                 tags=tags,
@@ -90,7 +90,7 @@ class _SharedCopy:
         if self.opening.done():
             self._check_opening()
         elif not self.cache.revision:
-            reason = self.cache._link.conversation.last_error
+            reason = self.cache._connection.protocol_state.last_error
             raise LookupTimedOut(
                 f"the cluster did not answer within the call's timeout, after {now() - began:.2g} s"
                 + (f": {reason}" if reason else "")
@@ -100,8 +100,10 @@ class _SharedCopy:
         """Return whether the first instances are still missing, with no sign of an outage."""
         if self.opening.done() or self.cache.revision:
             return False
-        link = self.cache._link
-        return link.leaderless is None and (link.connected or link.conversation.last_error is None)
+        connection = self.cache._connection
+        return connection.leaderless is None and (
+            connection.connected or connection.protocol_state.last_error is None
+        )
 
     def _check_opening(self) -> None:
         if self.opening.cancelled():
@@ -110,14 +112,14 @@ class _SharedCopy:
 
     async def _catch_up(self, within: float) -> None:
         """Let a new borrower see what was registered before it asked, as a new copy would."""
-        link = self.cache._link
-        if link.stands_still:
+        connection = self.cache._connection
+        if connection.stands_still:
             return
         scope = self.cache._scope
         read = ServiceDiscover(scope.namespace, scope.services[0])
         try:
             async with asyncio.timeout(within):
-                await self.cache.reached((await link.call_once(read, within)).revision)
+                await self.cache.reached((await connection.call_once(read, within)).revision)
         except PermissionDenied:
             raise
         except (CoordinatorError, TimeoutError):
@@ -207,7 +209,7 @@ class ServiceCopies:
             if (former := self._former.get(key)) is not None:
                 cache._start_from(former)
             elif connects:
-                await client._link.reach()
+                await client._connection.reach()
             await cache.open()
         except BaseException:
             if key in self._copies and self._copies[key].cache is cache:

@@ -97,15 +97,15 @@ class Cluster(ClientPart):
     @property
     def header(self) -> Header:
         """The header of the connected member's last frame: cluster, member, term and revision."""
-        return self._link.conversation.header
+        return self._connection.protocol_state.header
 
     async def status(self) -> ClusterStatusResult:
         """Read the status of the connected member."""
-        return await self._link.call(ClusterStatus())
+        return await self._connection.call(ClusterStatus())
 
     async def members(self) -> list[MemberInfo]:
         """List the members."""
-        return (await self._link.call(ClusterMembers())).members
+        return (await self._connection.call(ClusterMembers())).members
 
     async def blame(
         self,
@@ -137,7 +137,7 @@ class Cluster(ClientPart):
         """
         raw = key.encode() if isinstance(key, str) else key
         body = Blame(raw, domain, self._namespace_or_own(namespace), name, limit, before)
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def grants(
         self,
@@ -166,7 +166,7 @@ class Cluster(ClientPart):
             PermissionDenied: The caller may not read this history.
         """
         body = GrantHistory(domain, name, self._namespace_or_own(namespace), limit, before)
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def search(
         self, text: str, *, namespace: str | None = None, limit: int = 20
@@ -184,7 +184,9 @@ class Cluster(ClientPart):
         Raises:
             InvalidRequest: The text is empty.
         """
-        return await self._link.call(NameSearch(text, self._namespace_or_own(namespace), limit))
+        return await self._connection.call(
+            NameSearch(text, self._namespace_or_own(namespace), limit)
+        )
 
     async def waits(self, *, namespace: str | None = None, limit: int = 50) -> WaitListResult:
         """Report holders and waiters across all locks and semaphores.
@@ -199,7 +201,7 @@ class Cluster(ClientPart):
         Raises:
             InvalidRequest: The limit is too high.
         """
-        return await self._link.call(WaitList(self._namespace_or_own(namespace), limit))
+        return await self._connection.call(WaitList(self._namespace_or_own(namespace), limit))
 
     def _namespace_or_own(self, namespace: str | None) -> str:
         return self._namespace if namespace is None else namespace
@@ -210,7 +212,7 @@ class Cluster(ClientPart):
         Returns:
             The findings, worst first; empty if the connected member detects no problem.
         """
-        return (await self._link.call(ClusterFindings())).findings
+        return (await self._connection.call(ClusterFindings())).findings
 
     async def events(self, *, after: int = 0) -> ClusterEventsResult:
         """Read the events of the last hour, as the connected member saw them.
@@ -221,7 +223,7 @@ class Cluster(ClientPart):
         Returns:
             The events, oldest first, and the time since which the member has recorded them.
         """
-        return await self._link.call(ClusterEvents(after))
+        return await self._connection.call(ClusterEvents(after))
 
     async def metrics(self, names: Sequence[str] = (), *, after: float = 0) -> MetricHistory:
         """Read the connected member's metrics of the last hour.
@@ -235,7 +237,7 @@ class Cluster(ClientPart):
             InvalidRequest: A metric is not recorded. The error lists the recorded metrics.
         """
         body = ClusterMetrics(to_str_list(names, "names"), round(after * 1000))
-        answer = await self._link.call(body)
+        answer = await self._connection.call(body)
         metrics = {
             name: [None if value is None else value / 1000 for value in values]
             for name, values in answer.thousandths.items()
@@ -269,7 +271,7 @@ class Cluster(ClientPart):
             Unavailable: Not all voters can be reached.
         """
         body = MemberAdd(to_str_list(peer_urls, "peer_urls"), name, learner, promote_when_ready)
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def remove_member(self, member: int) -> MemberChangeResult:
         """Remove a member permanently, which stops it. A leader transfers leadership first.
@@ -285,7 +287,7 @@ class Cluster(ClientPart):
             Conflict: Too few of the remaining members have started.
             Unavailable: The remaining members would have no quorum at the moment.
         """
-        return await self._link.call(MemberRemove(member))
+        return await self._connection.call(MemberRemove(member))
 
     async def promote_member(self, member: int) -> MemberChangeResult:
         """Promote a learner to a voter.
@@ -300,7 +302,7 @@ class Cluster(ClientPart):
             NotFound: There is no such member.
             Conflict: The member is not a learner, or has not caught up yet.
         """
-        return await self._link.call(MemberPromote(member))
+        return await self._connection.call(MemberPromote(member))
 
     async def update_member(self, member: int, peer_urls: Sequence[str]) -> MemberChangeResult:
         """Change the peer URLs of a member.
@@ -317,7 +319,9 @@ class Cluster(ClientPart):
             NotFound: There is no such member.
             AlreadyExists: Another member has one of the URLs.
         """
-        return await self._link.call(MemberUpdate(member, to_str_list(peer_urls, "peer_urls")))
+        return await self._connection.call(
+            MemberUpdate(member, to_str_list(peer_urls, "peer_urls"))
+        )
 
     async def move_leader(self, to: int = 0) -> LeaderMoveResult:
         """Transfer the leadership of the cluster to another member.
@@ -333,12 +337,12 @@ class Cluster(ClientPart):
             Unavailable: No member took over in time.
         """
         if to:
-            return await self._link.call(LeaderMove(to))
-        return await self._link.call_once(LeaderMove())  # A resend would move it again.
+            return await self._connection.call(LeaderMove(to))
+        return await self._connection.call_once(LeaderMove())  # A resend would move it again.
 
     async def alarms(self) -> list[Alarm]:
         """List the active alarms and the affected members."""
-        return (await self._link.call(AlarmList())).alarms
+        return (await self._connection.call(AlarmList())).alarms
 
     async def disarm(self, member: int = 0, alarm: str | None = None) -> list[Alarm]:
         """Clear alarms. An alarm whose cause persists is raised again.
@@ -354,7 +358,7 @@ class Cluster(ClientPart):
             InvalidRequest: There is no such alarm.
         """
         request = AlarmDisarm(member, to_selection(alarm, "alarm"))
-        return (await self._link.call(request)).alarms
+        return (await self._connection.call(request)).alarms
 
     async def hash_keys(self, revision: int = 0) -> HashKeysResult:
         """Hash everything that was live at a revision, on the connected member.
@@ -368,7 +372,7 @@ class Cluster(ClientPart):
             FutureRevision: The member has not reached the revision yet.
             Compacted: The revision has been compacted.
         """
-        return await self._link.call(HashKeys(revision))
+        return await self._connection.call(HashKeys(revision))
 
     async def defragment(self) -> int:
         """Make the connected member release the disk space that its database does not use.
@@ -383,7 +387,7 @@ class Cluster(ClientPart):
             NoSpace: The disk has too little free space for this operation.
             Unavailable: A snapshot is replacing the database.
         """
-        return (await self._link.call(Defragment())).freed_bytes
+        return (await self._connection.call(Defragment())).freed_bytes
 
     async def revision_at(self, moment: float = 0) -> RevisionAtResult:
         """Return the revision that was the latest at a given time, for reading the past.
@@ -396,7 +400,7 @@ class Cluster(ClientPart):
             connected member's current time.
         """
         body = RevisionAt(round(moment * 1000))
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def snapshot(
         self, target: str | os.PathLike[str] | BinaryIO, *, on_progress: Progress | None = None
@@ -424,12 +428,14 @@ class Cluster(ClientPart):
             Exhausted: The member is already making another backup.
             OSError: The file cannot be written.
         """
-        if self._link.needs_check(self._link.endpoint):
-            await self._link.call(Ping())  # The endpoint of a working connection has been checked.
-        return await Download(self._link, on_progress).save(target)
+        if self._connection.needs_check(self._connection.endpoint):
+            await self._connection.call(
+                Ping()
+            )  # The endpoint of a working connection has been checked.
+        return await Download(self._connection, on_progress).save(target)
 
     async def ping(self) -> float:
         """Ping the connected member, and return the round-trip time in seconds."""
         begun = now()
-        await self._link.call(Ping())
+        await self._connection.call(Ping())
         return now() - begun

@@ -69,24 +69,24 @@ class Download:
     """One transfer. `run` blocks; `stop` may be called from any thread.
 
     Args:
-        link: The client's connection; its endpoints, TLS settings and credential are used.
+        connection: The client's connection; its endpoints, TLS settings and credential are used.
         progress: Called after every chunk, in the thread of `run`.
 
     Attributes:
         may_be_stale: Whether the backup came from a member that is not serving.
     """
 
-    def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
-        self._endpoint = endpoint = link.endpoint
-        self._others = [other for other in link.given_endpoints if other != endpoint]
-        self._is_serving = not link.stands_still
+    def __init__(self, connection: ClusterConnection, progress: Progress | None) -> None:
+        self._endpoint = endpoint = connection.endpoint
+        self._others = [other for other in connection.given_endpoints if other != endpoint]
+        self._is_serving = not connection.stands_still
         self._tls = {
-            each: (link.tls_contexts.context(each), link.tls_contexts.name(each))
+            each: (connection.tls_contexts.context(each), connection.tls_contexts.name(each))
             for each in (endpoint, *self._others)
         }
         self.may_be_stale = False
-        self._headers = dict(link.credentials.headers())
-        self._cluster = link.conversation.cluster
+        self._headers = dict(connection.credentials.headers())
+        self._cluster = connection.protocol_state.cluster
         self._progress = progress
         self._is_stopped = threading.Event()
         self._connection = HTTPConnection(endpoint.host, endpoint.port)

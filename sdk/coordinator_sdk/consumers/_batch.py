@@ -52,7 +52,7 @@ class ReceivedBatch:
     def __init__(self, consumer: Consumer, session: Session) -> None:
         self.consumer = consumer
         self.session = session
-        self.loop = consumer._link.loop
+        self.loop = consumer._connection.loop
         self.token = 0
         self.messages: dict[int, MessageState] = {}
         self.ack_within = consumer._ack_within
@@ -225,7 +225,7 @@ class ReceivedBatch:
             self.messages[number].report_at = math.inf
         try:
             limit = NO_TIMEOUT if self.is_lost else self.ack_within
-            call = self.consumer._link.call_unasked(body, limit)
+            call = self.consumer._connection.call_unasked(body, limit)
         except ClientClosed as error:  # The client was closed in this turn of the loop.
             call = self.loop.create_future()
             call.set_exception(error)
@@ -280,7 +280,7 @@ class ReceivedBatch:
 
     def complete(self, body: MessageComplete) -> asyncio.Future[Any]:
         """Acknowledge a message together with writes."""
-        answer = self.consumer._link.call_uncancellable(body, self.ack_within)
+        answer = self.consumer._connection.call_uncancellable(body, self.ack_within)
         answer.add_done_callback(partial(self._return_after_outage, [body.number]))
         self._forget(body.number)
         if self.messages:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.work import error_text
 from .._grants.cancel_on_loss import Body, ThreadBody
-from .._grants.steps import LateRelease, steps_of
+from .._grants.thread_calls import LateRelease, thread_calls_of
 from .._workers.reads import has_given_up, has_returned
 from ..errors import ClusterMismatch, Exhausted, MessageLost
 from ..protocol.consumers import Delivery, GivenBack, MessageSettle
@@ -226,7 +226,7 @@ class MessageState:
         batch, consumer = self.batch, self.batch.consumer
         if slot is None or not consumer._ordered_by:
             return False
-        if not ((steps := steps_of(slot)) or slot.threads or self.slot is not None):
+        if not ((steps := thread_calls_of(slot)) or slot.threads or self.slot is not None):
             return False
         place = consumer._namespace, consumer.group, batch.session.id, batch.token
         request = MessageSettle(*place, back=[back])
@@ -259,7 +259,7 @@ class MessageState:
             self.lost.set()
         if self.body is not None and not self.is_settled:
             if self.slot is not None and self.slot.thread:
-                self.thread_body = ThreadBody(self.slot.thread, self.batch.session._link)
+                self.thread_body = ThreadBody(self.slot.thread, self.batch.session._connection)
             (self.thread_body or self.body).cancel(f"{self.title} was lost: {reason}")
 
     @property

@@ -49,8 +49,8 @@ class Groups(WorkerPart, Grants[GroupInfo]):
     _get_request = GroupGet
     _list_request = GroupList
 
-    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
-        super().__init__(link, sessions, namespace)
+    def __init__(self, connection: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(connection, sessions, namespace)
         self._shards: set[str] = set()
 
     def join(
@@ -138,7 +138,7 @@ class Groups(WorkerPart, Grants[GroupInfo]):
 
             def start() -> asyncio.Task[None]:
                 worker = ShardWorker(self, name, parts, seconds, work)
-                return self._link.loop.create_task(worker.run(self._expect_answer()))
+                return self._connection.loop.create_task(worker.run(self._expect_answer()))
 
             self._shards.add(name)
             self._add_task(start)
@@ -165,7 +165,7 @@ class Groups(WorkerPart, Grants[GroupInfo]):
             Misdirected: This process does not serve the part; see `Part.serve`.
             InvalidRequest: This client has no function for these shards.
         """
-        return admitted(self._link, self._target(name, key))
+        return admitted(self._connection, self._target(name, key))
 
     def _target(self, name: str, key: Bytes) -> Target:
         if name not in self._shards:
@@ -244,7 +244,7 @@ class Groups(WorkerPart, Grants[GroupInfo]):
         Raises:
             NotFound: No participant has this ticket.
         """
-        change = await self._link.call(GroupRemove(self._namespace, name, ticket, reason))
+        change = await self._connection.call(GroupRemove(self._namespace, name, ticket, reason))
         if not change.changed:
             raise NotFound(f"ticket {ticket!r} is not a participant in group {name!r}", name=name)
         return change

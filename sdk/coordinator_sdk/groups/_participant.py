@@ -208,10 +208,12 @@ class GroupMember(Grant):
         await super()._acquire(timeout, caller)
         self._group_state, self._stream_error = GroupState(0), None
         follow = GroupFollow(self._namespace, self.name, self._ticket)
-        reopener = Reopener(self._link, f"a participant misses the changes of group {self.name!r}")
+        reopener = Reopener(
+            self._connection, f"a participant misses the changes of group {self.name!r}"
+        )
         on_error = partial(self._on_stream_error, reopener)
         self._state_stream = CallbackStream(follow, self._on_state, on_error)
-        self._link.open(self._state_stream, NO_TIMEOUT)
+        self._connection.open(self._state_stream, NO_TIMEOUT)
         try:
             await self._wait_for_answer(lambda: self._group_state.revision > 0, deadline)
             async with asyncio.timeout(seconds_until(deadline)):
@@ -219,7 +221,7 @@ class GroupMember(Grant):
         except BaseException as error:
             if self._state == HELD and self._session is not None:
                 self._stop_following(self._session)
-                release_in_background(self._link, self._make_cancel())
+                release_in_background(self._connection, self._make_cancel())
                 self._state, self._token = FREE, 0
             if isinstance(error, TimeoutError):
                 raise self._incomplete_error(timeout) from None
@@ -305,7 +307,7 @@ class GroupMember(Grant):
                 self._arrival_error, self._arrival = error, None
                 self._wake()
 
-        self._link.call_uncancellable(arrival, NO_TIMEOUT).add_done_callback(answered)
+        self._connection.call_uncancellable(arrival, NO_TIMEOUT).add_done_callback(answered)
 
     def _changed_error(self) -> GenerationChanged:
         return GenerationChanged(
@@ -355,7 +357,7 @@ class GroupMember(Grant):
                 raise self._lost_error()
             if self._stream_error is not None:
                 raise self._stream_error
-            waiter = self._link.loop.create_future()
+            waiter = self._connection.loop.create_future()
             self._waiters.append(waiter)
             await waiter
 
@@ -368,7 +370,7 @@ class GroupMember(Grant):
     def _stop_following(self, session: Session) -> None:
         super()._stop_following(session)
         if self._state_stream is not None:
-            self._link.close_stream(self._state_stream)
+            self._connection.close_stream(self._state_stream)
             self._state_stream = None
 
     def _lose(self, reason: str) -> None:

@@ -101,7 +101,7 @@ class ShardWorker:
 
     def __init__(self, groups: Grants[Any], name: str, parts: int, ttl: float, work: Work) -> None:
         self._groups, self._ttl, self._work = groups, ttl, work
-        self._link = groups._link
+        self._connection = groups._connection
         self._change = asyncio.Event()
         self._member = _ShardMember(groups, name, parts, ttl, self._change.set)
         self._withdrawn = _WithdrawnMember(groups, name + _WITHDRAWN, parts, ttl, self._change.set)
@@ -114,7 +114,7 @@ class ShardWorker:
     async def run(self, answered: Callable[[CoordinatorError | None], None]) -> None:
         """Work until the client stops its workers; see `WorkerPart._expect_answer`."""
         following = asyncio.create_task(self._follow(answered))
-        worker = Worker(self._link, following.cancel)
+        worker = Worker(self._connection, following.cancel)
         if worker.is_stopping:
             following.cancel()
         # A second cancellation after the grace period would cut off the functions' cleanup.
@@ -171,7 +171,7 @@ class ShardWorker:
     async def _own(self, number: int) -> None:
         """Run a part's function whenever its lock is held, until this is cancelled."""
         lead = partial(self._new_part, number)
-        campaign = Campaign(self._work, lead, self._link, is_unattended=True)
+        campaign = Campaign(self._work, lead, self._connection, is_unattended=True)
         campaign.start_seconds = 0
         async with self._turns[number]:
             with contextlib.suppress(ClientClosed), campaign.workers.campaigning(campaign):

@@ -102,7 +102,7 @@ class ShareMember(GroupMember):
         super().__init__(groups, name, None, ttl, None, None)
         self._groups, self._parts, self._on_change = groups, parts, on_change
         self._ttl = ttl
-        self._instances: OwnInstances = self._link.workers.instances
+        self._instances: OwnInstances = self._connection.workers.instances
         self._is_joining = self._has_left = False
 
     def _must_hand_over(self) -> bool:
@@ -173,7 +173,7 @@ class _LoopMember(ShareMember):
         follow = GroupFollow(self._namespace, self.name, self._ticket)
         async with Lock(self._groups, f"{self.name}/leaving", None, self._ttl, None, None):
             with contextlib.suppress(NotHeld):  # It has left or was removed meanwhile.
-                self._on_state(await wait_for_item(self._link, follow, lambda _: True))
+                self._on_state(await wait_for_item(self._connection, follow, lambda _: True))
                 if self.held and not self._is_wanted:
                     await self._release()
 
@@ -286,7 +286,7 @@ class _Holdings:
             part._reason, part.on_change = self._reason, self._on_change
             part._given_owner = part._owner = part_owner(self._member.owner, next(_serial))
             self._parts[number] = part
-            self._tasks[part] = self._groups._link.loop.create_task(
+            self._tasks[part] = self._groups._connection.loop.create_task(
                 self._acquire_part(number, part)
             )
 
@@ -348,7 +348,7 @@ class Share(WarnsIfUnused):
     def __init__(
         self, groups: Grants[Any], name: str, parts: int, ttl: Duration, reason: str
     ) -> None:
-        self._link = groups._link
+        self._connection = groups._connection
         self._holdings = _Holdings(groups, name, parts, ttl, reason)
         self._name = name
         self._is_begun = False
@@ -384,9 +384,9 @@ class Share(WarnsIfUnused):
 
     def __del__(self) -> None:
         super().__del__()
-        if not self._is_begun or self._holdings.closed.is_set() or self._link.closed:
+        if not self._is_begun or self._holdings.closed.is_set() or self._connection.closed:
             return
-        loop, holdings = self._link.own_loop, self._holdings
+        loop, holdings = self._connection.own_loop, self._holdings
         if loop.is_closed():
             return
         # Python tells an iterator in no other way that its loop has ended.

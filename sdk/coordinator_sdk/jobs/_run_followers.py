@@ -35,12 +35,12 @@ class RunFollowers:
     A removal of the namespace ends all its runs, and each one that ends makes way for the next.
 
     Attributes:
-        link: The connection that has the streams.
+        connection: The connection that has the streams.
     """
 
-    def __init__(self, link: ClusterConnection) -> None:
-        self.link = link
-        self._reopener = Reopener(link, "a running job notices only the loss of its session")
+    def __init__(self, connection: ClusterConnection) -> None:
+        self.connection = connection
+        self._reopener = Reopener(connection, "a running job notices only the loss of its session")
         self._streams: dict[FollowedRun, CallbackStream[JobInfo]] = {}
         self._waiting: OrderedDict[FollowedRun, None] = OrderedDict()
         self._is_ending = False
@@ -57,11 +57,11 @@ class RunFollowers:
         self._waiting.pop(run, None)
         stream = self._streams.pop(run, None)
         if stream is not None:
-            self.link.close_stream(stream)
+            self.connection.close_stream(stream)
             self._open_next()
 
     def _open_next(self) -> None:
-        if not self._waiting or len(self._streams) >= STREAMS_MAX or self.link.closed:
+        if not self._waiting or len(self._streams) >= STREAMS_MAX or self.connection.closed:
             return
         run, _ = self._waiting.popitem(last=False)
 
@@ -77,7 +77,7 @@ class RunFollowers:
                 self._reopener.reopen_later(stream)
 
         stream = self._streams[run] = CallbackStream(run.request, on_state, on_error)
-        self.link.open(stream, NO_TIMEOUT)
+        self.connection.open(stream, NO_TIMEOUT)
 
     def _end(self, run: FollowedRun) -> None:
         self._is_ending = True

@@ -115,7 +115,7 @@ class KV(ClientPart):
             ignore_lease,
             None if guard is None else to_guard(guard),
         )
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def get(
         self,
@@ -142,7 +142,7 @@ class KV(ClientPart):
             Compacted: ``revision`` has been compacted.
             FutureRevision: ``revision`` does not exist yet.
         """
-        link = self._link
+        connection = self._connection
         body = Range(
             key if type(key) is bytes else to_bytes(key, "key"),
             revision=revision,
@@ -150,9 +150,9 @@ class KV(ClientPart):
             max_staleness_ms=to_milliseconds(max_staleness, "max_staleness")
             if max_staleness
             else 0,
-            min_revision=link.conversation.revision,
+            min_revision=connection.protocol_state.revision,
         )
-        kvs = (await link.call(body)).kvs
+        kvs = (await connection.call(body)).kvs
         return kvs[0] if kvs else None
 
     async def range(
@@ -225,10 +225,10 @@ class KV(ClientPart):
             max_create_revision=max_create_revision,
             serializable=serializable,
             max_staleness_ms=to_milliseconds(max_staleness, "max_staleness"),
-            min_revision=self._link.conversation.revision,
+            min_revision=self._connection.protocol_state.revision,
             space=1 if system else 0,
         )
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def delete(
         self,
@@ -256,7 +256,7 @@ class KV(ClientPart):
             OutcomeUnknown: No answer came; they may have been deleted.
         """
         start, end = deleted_range(key, prefix, range_end)
-        return await self._link.call(Delete(start, end, prev_kv, to_guard(guard)))
+        return await self._connection.call(Delete(start, end, prev_kv, to_guard(guard)))
 
     async def txn(
         self,
@@ -283,7 +283,7 @@ class KV(ClientPart):
             OutcomeUnknown: No answer came; it may have been applied.
         """
         body = Txn(list(compare), list(success), list(failure), to_guard(guard))
-        return await self._link.call(body)
+        return await self._connection.call(body)
 
     async def compact(self, revision: int, *, physical: bool = False) -> CompactResult:
         """Discard the history below a revision.
@@ -296,7 +296,7 @@ class KV(ClientPart):
             Compacted: The revision has already been compacted.
             FutureRevision: The revision does not exist yet.
         """
-        return await self._link.call(Compact(revision, physical))
+        return await self._connection.call(Compact(revision, physical))
 
     def watch(
         self,
@@ -349,7 +349,7 @@ class KV(ClientPart):
             no_delete=not (deletes or resync),
             space=1 if system else 0,
         )
-        return warn_if_unused(KeyWatch(self._link, body, credit, resync, puts, deletes))
+        return warn_if_unused(KeyWatch(self._connection, body, credit, resync, puts, deletes))
 
 
 class KeyWatch(Reader[Event], Receives[Event]):
@@ -364,7 +364,7 @@ class KeyWatch(Reader[Event], Receives[Event]):
 
     def __init__(
         self,
-        link: ClusterConnection,
+        connection: ClusterConnection,
         body: Watch,
         credit: int,
         resync: bool,
@@ -372,7 +372,7 @@ class KeyWatch(Reader[Event], Receives[Event]):
         deletes: bool,
     ) -> None:
         stream = EventStream(body, credit)
-        super().__init__(link, stream)
+        super().__init__(connection, stream)
         self._body, self._credit = body, credit
         self._resync, self._puts, self._deletes = resync, puts, deletes
         self._revisions: dict[bytes, int] | None = None  # For a resync: each key's mod_revision.
@@ -418,7 +418,7 @@ class KeyWatch(Reader[Event], Receives[Event]):
             stream_id, stream.progress_revision = stream.id, 0
             if stream.ready and stream_id:
                 try:
-                    await self._link.call(Progress(stream_id))
+                    await self._connection.call(Progress(stream_id))
                 except InvalidRequest:
                     if stream.id == stream_id and not stream.done():
                         raise
@@ -493,10 +493,10 @@ class KeyWatch(Reader[Event], Receives[Event]):
                 self._synthetic.append(SyntheticEvent(EventType.PUT, kv))
         self.resyncs += 1
         self._resumed_before += self._stream.resumes
-        self._link.close_stream(self._stream)
+        self._connection.close_stream(self._stream)
         self._stream = EventStream(self._body, self._credit)
         self._stream.next_revision = result.revision + 1
-        self._link.open(self._stream)
+        self._connection.open(self._stream)
 
     async def _load(self, keys_only: bool, revision: int) -> RangeResult:
         """Read the keys. The request outlasts a cancelled caller, so polling makes progress."""
@@ -515,7 +515,7 @@ class KeyWatch(Reader[Event], Receives[Event]):
                 # An earlier caller's request may have timed out during an outage that is over.
                 if not (error.retryable or isinstance(error, OutcomeUnknown)):
                     raise
-        self._loads[key] = self._link.call(body)
+        self._loads[key] = self._connection.call(body)
         self._loads[key].add_done_callback(note_failure)
         return await self._await_load(key)
 

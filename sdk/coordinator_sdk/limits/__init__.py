@@ -140,9 +140,9 @@ class Budget:
 
     def _pool(self) -> BatchPool:
         """Return the pool that this process's budgets with the same name and settings share."""
-        self._limits._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
+        self._limits._connection.loop  # noqa: B018 - in a new event loop the client gets a new connection
         pool = self._cached_pool
-        if pool is None or not pool.uses(self._limits._link):
+        if pool is None or not pool.uses(self._limits._connection):
             pool = self._cached_pool = self._limits._pool(self.name, self._pace, self._away)
         return pool
 
@@ -158,8 +158,8 @@ class RateLimits(Grants[LimitInfo]):
     _get_request = LimitGet
     _list_request = LimitList
 
-    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
-        super().__init__(link, sessions, namespace)
+    def __init__(self, connection: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(connection, sessions, namespace)
         self._pools: WeakValueDictionary[tuple[Any, ...], BatchPool] = WeakValueDictionary()
 
     def rate(
@@ -221,7 +221,7 @@ class RateLimits(Grants[LimitInfo]):
         """
         check_seconds(per, "per")
         burst = rate if burst is None else burst
-        return await self._link.call(
+        return await self._connection.call(
             LimitResize(self._namespace, name, rate, to_milliseconds(per, "per"), burst)
         )
 
@@ -234,16 +234,16 @@ class RateLimits(Grants[LimitInfo]):
         Raises:
             Conflict: It has open batches or waiters.
         """
-        return await self._link.call(LimitRemove(self._namespace, name))
+        return await self._connection.call(LimitRemove(self._namespace, name))
 
     def _settle(self) -> None:
         """Settle the open batches; called when the client closes."""
         for pool in list(self._pools.values()):
-            if pool.uses(self._link):
+            if pool.uses(self._connection):
                 pool.flush()
 
     def _pool(self, name: str, pace: LimitRate, away: str) -> BatchPool:
-        key = self._link, name, pace, away
+        key = self._connection, name, pace, away
         pool = self._pools.get(key)
         if pool is None:
             pool = self._pools[key] = BatchPool(self, name, pace, continues_offline=away == SHARE)

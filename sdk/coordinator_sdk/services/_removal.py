@@ -37,36 +37,36 @@ _pending: WeakValueDictionary[tuple[int, InstanceKey], _Removal] = WeakValueDict
 """By the connection's `id`: a reference from here would keep the connection and its calls alive."""
 
 
-def _track(link: ClusterConnection, key: InstanceKey, session: int) -> _Removal:
-    removal = _pending.setdefault((id(link), key), _Removal())
+def _track(connection: ClusterConnection, key: InstanceKey, session: int) -> _Removal:
+    removal = _pending.setdefault((id(connection), key), _Removal())
     removal.sessions.add(session)
     return removal
 
 
-async def remove(link: ClusterConnection, key: InstanceKey, session: int) -> None:
+async def remove(connection: ClusterConnection, key: InstanceKey, session: int) -> None:
     """Deregister an instance if it is attached to a session, and wait briefly for the answer."""
-    removal = _track(link, key, session)
+    removal = _track(connection, key, session)
     with contextlib.suppress(NotFound, NotHeld):
-        await send_release(link, ServiceDeregister(*key, session), removal.is_wanted)
+        await send_release(connection, ServiceDeregister(*key, session), removal.is_wanted)
 
 
 def remove_in_background(
-    link: ClusterConnection, key: InstanceKey, sessions: Iterable[int]
+    connection: ClusterConnection, key: InstanceKey, sessions: Iterable[int]
 ) -> None:
     """Deregister an instance if it is attached to any of the sessions."""
     for session in sessions:
-        removal = _track(link, key, session)
-        release_in_background(link, ServiceDeregister(*key, session), removal.is_wanted)
+        removal = _track(connection, key, session)
+        release_in_background(connection, ServiceDeregister(*key, session), removal.is_wanted)
 
 
 @contextlib.contextmanager
-def superseding_removal(link: ClusterConnection, key: InstanceKey) -> Iterator[None]:
+def superseding_removal(connection: ClusterConnection, key: InstanceKey) -> Iterator[None]:
     """Stop an instance's removal for a new registration; resume it if that fails."""
-    removal = _pending.pop((id(link), key), _Removal())
+    removal = _pending.pop((id(connection), key), _Removal())
     sessions = list(removal.sessions)
     removal.sessions.clear()
     try:
         yield
     except BaseException:
-        remove_in_background(link, key, sessions)
+        remove_in_background(connection, key, sessions)
         raise

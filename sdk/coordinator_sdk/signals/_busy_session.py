@@ -26,7 +26,7 @@ class BusySession:
     """Keeps a session with given metadata open while a worker has items; no item waits for it.
 
     Args:
-        link: The connection of the worker's client.
+        connection: The connection of the worker's client.
         sessions: The sessions of that client.
         metadata: What the session says about the work.
         is_busy: Returns whether an item is running.
@@ -34,12 +34,12 @@ class BusySession:
 
     def __init__(
         self,
-        link: ClusterConnection,
+        connection: ClusterConnection,
         sessions: Sessions,
         metadata: dict[str, str],
         is_busy: Callable[[], bool],
     ) -> None:
-        self._link = link
+        self._connection = connection
         self._sessions = sessions
         self._metadata = metadata
         self._is_busy = is_busy
@@ -62,20 +62,20 @@ class BusySession:
             self._timer.cancel()
         if self._opening is not None:
             self._opening.cancel()
-        if self._session is not None and not (self._link.closing or self._link.closed):
+        if self._session is not None and not (self._connection.closing or self._connection.closed):
             self._session._close_in_background()
         self._session = self._opening = self._timer = None
 
     def _check(self) -> None:
-        link = self._link
-        if link.closing or link.closed or not (self._is_used or self._is_busy()):
+        connection = self._connection
+        if connection.closing or connection.closed or not (self._is_used or self._is_busy()):
             self.close()
             return
         self._is_used = False
-        self._timer = link.loop.call_later(LINGER_SECONDS, self._check)
+        self._timer = connection.loop.call_later(LINGER_SECONDS, self._check)
         is_opening = self._opening is not None and not self._opening.done()
         if not is_opening and (self._session is None or self._session.lost.is_set()):
-            self._opening = link.loop.create_task(self._open(), name="open-session")
+            self._opening = connection.loop.create_task(self._open(), name="open-session")
             self._opening.add_done_callback(log_crash)
 
     async def _open(self) -> None:

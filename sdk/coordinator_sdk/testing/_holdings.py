@@ -64,7 +64,7 @@ class Holdings:
                 the start of the ``with``.
             teardowns: Leaves out what these may still release.
         """
-        link = None if client is None else unwrap(client)._link
+        connection = None if client is None else unwrap(client)._connection
         held = {}
         for dependent, (session, acquirer) in list(self._acquired.items()):
             # Asked first, because background work releases what it holds before it ends.
@@ -72,7 +72,7 @@ class Holdings:
                 continue
             title, call_site = dependent._title, acquirer.call_site
             is_attached = dependent in session._dependents and not session.lost.is_set()
-            if not (title and is_attached and link in (None, session._link)):
+            if not (title and is_attached and connection in (None, session._connection)):
                 continue
             if teardowns is None or not teardowns.may_release(dependent, acquirer.functions):
                 held[dependent] = f"{title}, acquired at {call_site}" if call_site else title

@@ -19,38 +19,40 @@ if TYPE_CHECKING:
 class LoopClient(Client):
     """A client that starts its workers in each event loop, and ends its sessions with that loop."""
 
-    def _new_link(self) -> ClusterConnection:
-        link = super()._new_link()
-        begin = link.begin
+    def _new_connection(self) -> ClusterConnection:
+        connection = super()._new_connection()
+        begin = connection.begin
 
         def begin_for_this_loop() -> asyncio.Future[None]:
             ready = begin()
             self._start_workers()
-            self._cleanup = self._close_with_the_loop(link)
-            self._cleanup_starter = link.own_loop.create_task(_start(self._cleanup))
+            self._cleanup = self._close_with_the_loop(connection)
+            self._cleanup_starter = connection.own_loop.create_task(_start(self._cleanup))
             return ready
 
-        link.begin = begin_for_this_loop  # type: ignore[method-assign]
-        return link
+        connection.begin = begin_for_this_loop  # type: ignore[method-assign]
+        return connection
 
-    async def _close_with_the_loop(self, link: ClusterConnection) -> AsyncGenerator[None, None]:
+    async def _close_with_the_loop(
+        self, connection: ClusterConnection
+    ) -> AsyncGenerator[None, None]:
         """Release everything when the loop shuts down its asynchronous generators."""
         try:
             yield
         finally:
-            if not link.closed:
-                link.closing = True  # nothing is to be registered again
+            if not connection.closed:
+                connection.closing = True  # nothing is to be registered again
                 try:
                     await self.sessions._close(CLOSE_SECONDS, AT_EXIT)
                 finally:
-                    link.abort(ConnectionLost("the event loop is shutting down"))
+                    connection.abort(ConnectionLost("the event loop is shutting down"))
                     await asyncio.sleep(0)  # the transport closes its socket in the next turn
 
     def close_anywhere(self) -> None:
         """Close the client from code that has no running event loop."""
-        link = self._link
-        if link.is_begun and not link.own_loop.is_closed():
-            link.own_loop.run_until_complete(self._close(None, AT_EXIT))
+        connection = self._connection
+        if connection.is_begun and not connection.own_loop.is_closed():
+            connection.own_loop.run_until_complete(self._close(None, AT_EXIT))
             return
         with contextlib.closing(asyncio.new_event_loop()) as loop:
             loop.run_until_complete(self._close(None, AT_EXIT))

@@ -29,12 +29,12 @@ _cut_off: weakref.WeakSet[ClusterConnection] = weakref.WeakSet()
 def connections_to(urls: Collection[str]) -> list[ClusterConnection]:
     """Return the open connections of this process to any of these endpoints."""
     return [
-        link
-        for link in begun_connections()
-        if isinstance(link, ClusterConnection)
-        and not link.closed
-        and not link.own_loop.is_closed()
-        and any(endpoint.url in urls for endpoint in link._rotation.all)
+        connection
+        for connection in begun_connections()
+        if isinstance(connection, ClusterConnection)
+        and not connection.closed
+        and not connection.own_loop.is_closed()
+        and any(endpoint.url in urls for endpoint in connection._rotation.all)
     ]
 
 
@@ -42,63 +42,65 @@ def renewed_leases(urls: Collection[str]) -> frozenset[int]:
     """Return the leases that clients in this process keep alive, unless they are cut off."""
     return frozenset(
         lease
-        for link in connections_to(urls)
-        if link not in _cut_off
-        for lease in list(link.renewals.by_lease)
+        for connection in connections_to(urls)
+        if connection not in _cut_off
+        for lease in list(connection.renewals.by_lease)
     )
 
 
 def end_leases(urls: Collection[str], leases: Sequence[int]) -> None:
     """Notify the clients that renew these leases that they have ended."""
-    for link in connections_to(urls):
-        own = [lease for lease in leases if lease in link.renewals.by_lease]
-        if own and link not in _cut_off:
-            _run_in_loop(link, partial(link.renewals.answered, own, [0] * len(own), now()))
+    for connection in connections_to(urls):
+        own = [lease for lease in leases if lease in connection.renewals.by_lease]
+        if own and connection not in _cut_off:
+            _run_in_loop(
+                connection, partial(connection.renewals.answered, own, [0] * len(own), now())
+            )
 
 
 def pass_time(urls: Collection[str], seconds: float) -> None:
     """Advance time for the clients that are cut off, by moving their lease deadlines closer."""
 
-    def shorten(link: ClusterConnection) -> None:
-        for renewal in link.renewals.by_lease.values():
+    def shorten(connection: ClusterConnection) -> None:
+        for renewal in connection.renewals.by_lease.values():
             renewal.deadline -= seconds
-        link.run_due()
+        connection.run_due()
 
-    for link in connections_to(urls):
-        if link in _cut_off:
-            _run_in_loop(link, partial(shorten, link))
+    for connection in connections_to(urls):
+        if connection in _cut_off:
+            _run_in_loop(connection, partial(shorten, connection))
 
 
 @contextlib.contextmanager
 def cut_off(client: Client | sync.Client) -> Iterator[None]:
     """Cut a client off for the duration of a ``with``, as if its network were down."""
-    link: ClusterConnection = unwrap(client)._link
+    connection: ClusterConnection = unwrap(client)._connection
     healed = asyncio.Event()
-    attempt: Any = link.connector.try_endpoint
+    attempt: Any = connection.connector.try_endpoint
 
     async def attempt_after_healing(*arguments: Any) -> None:
         await healed.wait()
         await attempt(*arguments)
 
-    link.connector.try_endpoint = attempt_after_healing  # type: ignore[method-assign,assignment]
-    _cut_off.add(link)
+    connection.connector.try_endpoint = attempt_after_healing  # type: ignore[method-assign,assignment]
+    _cut_off.add(connection)
     error = ConnectionLost("the test has partitioned this client from the cluster")
-    _run_in_loop(link, partial(link.abort, error))
+    _run_in_loop(connection, partial(connection.abort, error))
     try:
         yield
     finally:
-        _cut_off.discard(link)
-        del link.connector.try_endpoint
-        _run_in_loop(link, healed.set)
+        _cut_off.discard(connection)
+        del connection.connector.try_endpoint
+        _run_in_loop(connection, healed.set)
 
 
-def _run_in_loop(link: ClusterConnection, work: Callable[[], object]) -> None:
+def _run_in_loop(connection: ClusterConnection, work: Callable[[], object]) -> None:
     """Call a function in the event loop of a client, and wait for it."""
-    if not link.is_begun or link.own_loop.is_closed():
+    if not connection.is_begun or connection.own_loop.is_closed():
         return
-    may_call_here = not link.own_loop.is_running()
+    may_call_here = not connection.own_loop.is_running()
     with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
-        may_call_here |= not link.is_elsewhere()
+        may_call_here |= not connection.is_elsewhere()
     if may_call_here:
         work()
         return
@@ -108,5 +110,5 @@ def _run_in_loop(link: ClusterConnection, work: Callable[[], object]) -> None:
         work()
         is_done.set()
 
-    link.own_loop.call_soon_threadsafe(do)
+    connection.own_loop.call_soon_threadsafe(do)
     is_done.wait(WAIT_SECONDS)

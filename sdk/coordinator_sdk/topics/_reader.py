@@ -70,13 +70,13 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
     @property
     def stands_still(self) -> bool:
         """Whether the reader is stalled: there is no connection, or the member has no leader."""
-        return self._topics._link.stands_still
+        return self._topics._connection.stands_still
 
     @property
     def closed(self) -> bool:
         """Whether the reader or its client has been closed."""
-        link = self._topics._link
-        return self._is_closed or link.closing or link.closed
+        connection = self._topics._connection
+        return self._is_closed or connection.closing or connection.closed
 
     async def add(
         self,
@@ -116,10 +116,10 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
         entry = former = self._entries.get(pattern)
         if entry is None or entry.stream.is_discarded:
             body, saved = self._topics._subscribe_request(pattern, *options)
-            link = self._topics._link.here()
+            connection = self._topics._connection.here()
             record_gap = self.gaps.append if on_gap == "continue" else None
-            stream = SharingStream(link, self._buffer, body, record_gap, saved)
-            link.open(stream)
+            stream = SharingStream(connection, self._buffer, body, record_gap, saved)
+            connection.open(stream)
             entry = self._entries[pattern] = _Entry(stream, options)
         elif entry.options != options:
             raise InvalidRequest(
@@ -174,7 +174,7 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
         if self._is_closed:
             raise ClientClosed("the reader has been closed")
         if self.closed:
-            raise self._topics._link.not_connected()
+            raise self._topics._connection.not_connected()
 
     def _put_back(self, message: TopicMessage) -> None:
         """Undo the last read, whose result an interrupted thread did not get."""
@@ -204,7 +204,7 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
             raise ClientClosed(
                 "another task is already reading this iterator: create one iterator per task"
             )
-        buffer.waiter = self._topics._link.create_future()
+        buffer.waiter = self._topics._connection.create_future()
         try:
             await buffer.waiter
         finally:
@@ -218,9 +218,16 @@ class TopicReader(AsyncOnly, ExplainsAttributes, Receives[TopicMessage]):
 
     def __del__(self) -> None:
         # As with a subscription, nobody can read the messages any more.
-        link = self._topics._link
-        if self._entries and not self.closed and link.is_begun and not link.own_loop.is_closed():
-            link.own_loop.call_soon_threadsafe(_discard_all, self._buffer, self._entries.values())
+        connection = self._topics._connection
+        if (
+            self._entries
+            and not self.closed
+            and connection.is_begun
+            and not connection.own_loop.is_closed()
+        ):
+            connection.own_loop.call_soon_threadsafe(
+                _discard_all, self._buffer, self._entries.values()
+            )
 
 
 def _discard_all(buffer: SharedBuffer, entries: Iterable[_Entry]) -> None:

@@ -74,18 +74,18 @@ class SharingStream(MessageStream):
 
     def __init__(
         self,
-        link: ClusterConnection,
+        connection: ClusterConnection,
         buffer: SharedBuffer,
         body: TopicSubscribe,
         on_gap: Callable[[TopicGap], None] | None,
         checkpoint: Checkpoint | None,
     ) -> None:
         super().__init__(body, FIRST_CREDIT, on_gap, checkpoint)
-        self.bind(link)
+        self.bind(connection)
         self.settled = asyncio.Event()
         self.has_turn = False
         self.is_discarded = False
-        self._link = link
+        self._connection = connection
         self._shared = buffer
         self._sizes: deque[int] = deque()
         """The size of each unread message."""
@@ -99,7 +99,7 @@ class SharingStream(MessageStream):
             self._pause(_memory_of(item.messages[0]))
             return
         if self._reserved_bytes and type(item) is TopicReady and self._expiry is None:
-            loop = self._link.own_loop
+            loop = self._connection.own_loop
             self._expiry = loop.call_later(RESERVATION_SECONDS, self._end_reservation)
         super()._handle_item(item, size)
 
@@ -142,7 +142,7 @@ class SharingStream(MessageStream):
     # ------------------------------------------------------------- pausing
 
     def _pause(self, needed: int) -> None:
-        self._link.close_stream(self)
+        self._connection.close_stream(self)
         self._shared.paused[self] = needed
         self._end_reservation()
 
@@ -152,8 +152,8 @@ class SharingStream(MessageStream):
         self._shared.used_bytes += needed
         self.credit = 1
         self.closed = False
-        if not self._link.closed:
-            self._link.open(self, NO_TIMEOUT)
+        if not self._connection.closed:
+            self._connection.open(self, NO_TIMEOUT)
 
     def _end_reservation(self) -> None:
         if self._expiry is not None:
@@ -170,7 +170,7 @@ class SharingStream(MessageStream):
         message = self.items.popleft()
         self.owed += 1
         if self.owed * 2 >= self.credit:
-            self._link.grant(self, self.credit_due())
+            self._connection.grant(self, self.credit_due())
         if self.items or self.error is not None:
             shared.turns.append(self)
         else:
@@ -192,7 +192,7 @@ class SharingStream(MessageStream):
         """End it, and drop its unread messages; its checkpoint stays before them."""
         shared = self._shared
         self.is_discarded = True
-        self._link.close_stream(self)
+        self._connection.close_stream(self)
         self._progress.drop_unread(len(self.items))
         self.items.clear()
         if self.has_turn:

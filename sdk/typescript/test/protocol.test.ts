@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { NO_ID } from "../src/connection.ts";
-import { Conversation, WINDOW_MAX } from "../src/connection/conversation.ts";
+import { ProtocolState, WINDOW_MAX } from "../src/connection/protocol-state.ts";
 import { CoordinatorError } from "../src/errors.ts";
 import { marginMs } from "../src/sessions.ts";
 import { suspendAwareClock } from "../src/time.ts";
@@ -151,13 +151,13 @@ test("a reused id does not rule out the first attempt", async (t) => {
 });
 
 test("an unanswered call that is sent once is not reported as not applied", () => {
-  const conversation = new Conversation();
+  const protocolState = new ProtocolState();
   const codes: string[] = [];
   const reject = (error: unknown) => codes.push((error as CoordinatorError).code);
   const request = { op: "topics.request", mode: "once", params: () => "{}", timeoutMs: 0, resolve() {}, reject } as const;
-  conversation.onSent(conversation.add(request));
-  conversation.add(request);
-  conversation.expire(() => new CoordinatorError("no_leader", "there is no leader"));
+  protocolState.onSent(protocolState.add(request));
+  protocolState.add(request);
+  protocolState.expire(() => new CoordinatorError("no_leader", "there is no leader"));
   assert.deepEqual(codes, ["connection_lost", "no_leader"]);
 });
 

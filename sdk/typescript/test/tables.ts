@@ -1,4 +1,4 @@
-/** Looks into a client's conversation, whose tables must be empty once nothing is in use. */
+/** Looks into a client's protocol state, whose tables must be empty once nothing is in use. */
 
 import assert from "node:assert/strict";
 import { Session } from "node:inspector";
@@ -38,9 +38,9 @@ function privateFields(target: object): Record<string, any> {
 }
 
 /** List what the tables hold, such as `#streams: locks.acquire (streaming)`. */
-function entries(conversation: object): string[] {
-  const tables = Object.entries(privateFields(conversation));
-  assert.ok(tables.length, "the conversation has no tables");
+function entries(protocolState: object): string[] {
+  const tables = Object.entries(privateFields(protocolState));
+  assert.ok(tables.length, "the protocol state has no tables");
   return tables.flatMap(([name, table]) =>
     [...table.values()].map((entry) => `${name}: ${entry.request ? `${entry.request.op} (${entry.state})` : entry}`),
   );
@@ -48,7 +48,7 @@ function entries(conversation: object): string[] {
 
 /** Wait until the last answers have arrived, and fail if the tables of a connection still hold anything. */
 export async function assertEmptyTables(connection: Connection): Promise<void> {
-  const conversation = privateFields(connection)["#conversation"];
-  for (let polls = PATIENCE_MS / POLL_MS; polls && entries(conversation).length; polls--) await sleep(POLL_MS);
-  assert.deepEqual(entries(conversation), []);
+  const protocolState = privateFields(connection)["#protocolState"];
+  for (let polls = PATIENCE_MS / POLL_MS; polls && entries(protocolState).length; polls--) await sleep(POLL_MS);
+  assert.deepEqual(entries(protocolState), []);
 }

@@ -52,4 +52,4 @@ async def do_all(work: Iterable[Awaitable[object]]) -> None:
 async def open_client(port: int) -> AsyncIterator[tuple[Client, Callable[[Any], Awaitable[Any]]]]:
     """Connect, and give what sends any request of the protocol."""
     async with Client(f"http://127.0.0.1:{port}") as client:
-        yield client, client._link.call
+        yield client, client._connection.call

@@ -55,12 +55,12 @@ class AsyncClient(Interface):
         async def call() -> Any:
             return await link.call(encoded)
 
-        link = unwrap(self._clients[0])._link
+        link = unwrap(self._clients[0])._connection
         return await self._run(self._clients[0], call)
 
     async def open(self, encoded: Any) -> None:
         for client in self._clients:
-            reader = Reader[bytes](unwrap(client)._link, _AnyStream(encoded))
+            reader = Reader[bytes](unwrap(client)._connection, _AnyStream(encoded))
             self._readers.append((client, await self._run(client, reader.open)))
 
     async def receive(self, marker: str) -> None:

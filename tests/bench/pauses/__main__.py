@@ -55,7 +55,7 @@ FACTOR_MAX = 2
 
 async def _run(server: Server, group: str, part: int) -> dict[str, Pause]:
     async with Client(server.url) as client:
-        await client._link.call(AuthInit(PASSWORD))
+        await client._connection.call(AuthInit(PASSWORD))
     pauses = {}
     async with root_client(server.url) as client, bystander(server.url, server.pid) as pause:
         async for title, work in GROUPS[group](Driver(client, server.url, part)):

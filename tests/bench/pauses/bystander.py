@@ -91,10 +91,10 @@ async def _serve(url: str, pid: int) -> None:
         writer.locks.lock(f"bystander-{pid}", ttl=TTL_MS / 1000) as lock,
         asyncio.TaskGroup() as tasks,
     ):
-        lease = (await renewer._link.call(LeaseGrant(TTL_MS))).lease
+        lease = (await renewer._connection.call(LeaseGrant(TTL_MS))).lease
         clock = partial(main_thread_ms, pid)
         writes = Probe(lambda: writer.kv.put("bystander", b"x", guard=lock), clock)
-        renewals = Probe(lambda: renewer._link.call(LeaseKeepAlive([lease])), clock)
+        renewals = Probe(lambda: renewer._connection.call(LeaseKeepAlive([lease])), clock)
         running = [tasks.create_task(probe.run()) for probe in (writes, renewals)]
         requests = asyncio.StreamReader()
         await asyncio.get_running_loop().connect_read_pipe(

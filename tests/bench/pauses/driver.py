@@ -32,7 +32,7 @@ class Driver:
 
     async def ask(self, request: Any) -> Any:
         """Send a request, and return its result."""
-        return await self.client._link.call(request)
+        return await self.client._connection.call(request)
 
     async def ask_all(self, requests: Iterable[Any], in_flight: int = IN_FLIGHT) -> None:
         """Send requests, several at a time."""

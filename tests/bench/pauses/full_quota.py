@@ -80,7 +80,7 @@ async def _is_refused(driver: Driver, topic: str) -> bool:
 
 async def _run(cluster: ClusterProcess, part: int) -> dict[str, Pause]:
     async with Client(*cluster.urls) as client:
-        await client._link.call(AuthInit(PASSWORD))
+        await client._connection.call(AuthInit(PASSWORD))
     pauses = {}
     async with contextlib.AsyncExitStack() as stack:
         client, other_team = [

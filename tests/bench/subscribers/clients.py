@@ -14,7 +14,7 @@ from coordinator_sdk._connection import connection
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.topics import Subscription
 from coordinator_sdk.trust import dialling_context
-from tests.bench.subscribers.gaps import Gaps, TimedConversation
+from tests.bench.subscribers.gaps import Gaps, TimedProtocolState
 from tests.bench.subscribers.handshakes import Handshakes
 from tests.bench.subscribers.nats import NatsClient
 from tests.drill.fleet.commands import Share, serve
@@ -120,14 +120,14 @@ class SdkSubscribers(Subscribers):
         super().__init__(index, processes)
         self._urls = [f"https://127.0.0.1:{port}" for port in ports]
         self._tls = TLS(ca=ca)
-        link = Client(*self._urls, tls=self._tls)._link
+        link = Client(*self._urls, tls=self._tls)._connection
         self._tls_contexts = link.tls_contexts
         both = (link.tls_contexts, link.tls_contexts.for_standbys)
         self._handshakes = Handshakes(self.counts, *(each.context(link.endpoint) for each in both))
-        vars(connection)["Conversation"] = TimedConversation
+        vars(connection)["ProtocolState"] = TimedProtocolState
 
     def placement(self, client: Client) -> tuple[int, bool]:
-        return client._link.endpoint.port, client._link.standby.endpoint is not None
+        return client._connection.endpoint.port, client._connection.standby.endpoint is not None
 
     async def expect_restart(self, port: int) -> None:
         self._handshakes.restarting_port = port
@@ -137,13 +137,15 @@ class SdkSubscribers(Subscribers):
         await super().expect_recovery()
 
     def is_subscribed(self, client: Client) -> bool:
-        conversation = client._link.conversation
+        conversation = client._connection.protocol_state
         calls = [*conversation.queue, *conversation._calls.values()]
         is_opening = any(call.stream is not None for call in calls)
         return conversation.greeted and bool(conversation._streams) and not is_opening
 
     async def status(self) -> Counter[str]:
-        standbys = sum(one._link.standby.endpoint is not None for one in self.clients.values())
+        standbys = sum(
+            one._connection.standby.endpoint is not None for one in self.clients.values()
+        )
         return await super().status() + Counter(standbys=standbys)
 
     async def connect(self, number: int) -> Client:
@@ -153,9 +155,9 @@ class SdkSubscribers(Subscribers):
             auth=Token(self.tokens[number]),
             connect_timeout=CONNECT_SECONDS,
         )
-        client._link.tls_contexts = self._tls_contexts
-        client._link.conversation.link = client._link
-        client._link.conversation.gaps = self.gaps[number] = Gaps()
+        client._connection.tls_contexts = self._tls_contexts
+        client._connection.protocol_state.link = client._connection
+        client._connection.protocol_state.gaps = self.gaps[number] = Gaps()
         return await client.connect()
 
     async def subscribe(self, client: Client, pattern: str) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from coordinator_sdk._connection.conversation import Conversation
+from coordinator_sdk._connection.protocol_state import ProtocolState
 
 
 @dataclass
@@ -45,7 +45,7 @@ class Gaps(list[Gap]):
             self[-1].resubscribed = min(self[-1].resubscribed, time.monotonic())
 
 
-class TimedConversation(Conversation):
+class TimedProtocolState(ProtocolState):
     """The conversation of an SDK client with one subscription, which records its gaps."""
 
     link: Any

@@ -41,7 +41,7 @@ class Holder(Share):
         while True:
             began = time.monotonic()
             with contextlib.suppress(CoordinatorError):
-                await self._client._link.call(Ping())
+                await self._client._connection.call(Ping())
             self._slowest_s = max(self._slowest_s, time.monotonic() - began)
             await asyncio.sleep(PROBE_SECONDS)
 

@@ -94,7 +94,7 @@ class Ours:
         return (await self.client.cluster.status()).bytes_used
 
     def publisher_port(self) -> int:
-        return self.client._link.endpoint.port
+        return self.client._connection.endpoint.port
 
     async def leads(self, index: int) -> bool:
         leader = (await self.client.cluster.status()).leader

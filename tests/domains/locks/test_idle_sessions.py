@@ -59,7 +59,9 @@ async def test_a_session_stays_while_it_holds_something_by_its_id(client: Client
         async with client.locks.lock("a", ttl=60 + count) as lock:
             used.append(lock.guard().session)
         if not count:
-            await client._link.call(LockAcquire("default", "lent", used[0], "other", "ticket"))
+            await client._connection.call(
+                LockAcquire("default", "lent", used[0], "other", "ticket")
+            )
     async with asyncio.timeout(10):
         while used[1] in (live := {each.session for each in await client.sessions.list()}):
             pass

@@ -138,7 +138,7 @@ async def test_a_registration_notices_its_removal(client: Client, other: Client)
     """A registration that a third party removes reports it."""
     registration = await register(client, 80)
     body = ServiceDeregister("default", "orders", "node-1")
-    await other._link.call(body)
+    await other._connection.call(body)
     await registration.gone.wait()
     assert (registration.state, registration.reason_gone) == (
         "removed",

@@ -25,7 +25,7 @@ class SdkHolder:
     @property
     def has_standby(self) -> bool:
         """Whether the client has opened its second connection."""
-        return self.client._link.standby.endpoint is not None
+        return self.client._connection.standby.endpoint is not None
 
     async def connect(self) -> None:
         await self.client.connect()

@@ -59,7 +59,7 @@ class SdkShare(Share):
         self.programs: dict[int, Program] = {}
         self._urls, self._light = urls, light
         self._tls, self._password = TLS(ca=ca), Password(user_of(index), password)
-        link = Client(*urls, tls=self._tls)._link
+        link = Client(*urls, tls=self._tls)._connection
         # The drill also runs the SDK of 0.7 and earlier, where the attribute has another name.
         self._tls_attribute = "trust" if hasattr(link, "trust") else "tls_contexts"
         self._tls_contexts = getattr(link, self._tls_attribute)
@@ -97,7 +97,7 @@ class SdkShare(Share):
     async def _connect(self) -> Client:
         client = Client(*self._urls, tls=self._tls, auth=self._password, on_event=self._count)
         if self._light:
-            setattr(client._link, self._tls_attribute, self._tls_contexts)
+            setattr(client._connection, self._tls_attribute, self._tls_contexts)
         return await client.connect()
 
     async def _count(self, event: Any) -> None:
@@ -110,7 +110,7 @@ class SdkShare(Share):
         client = program.client
         session = await client.sessions.shared(DEFAULT_TTL)
         body = ServiceRegister(client.namespace, service, session.id, "", "10.0.0.1", 80)
-        await client._link.call(body)
+        await client._connection.call(body)
         program.session = session
 
     async def _keep_registered(self, program: Program, service: str) -> None:
@@ -127,7 +127,7 @@ class SdkShare(Share):
     async def spread_polls(self) -> None:
         """Give each client's polls their own phase, which separate programs have anyway."""
         for program in self.programs.values():
-            for poller in program.client._link.heartbeat.pollers:
+            for poller in program.client._connection.heartbeat.pollers:
                 vars(poller)["_phase"] = random.random()
 
     async def mark(self) -> None:
@@ -145,7 +145,7 @@ class SdkShare(Share):
                 continue
             counts["connected"] += 1
             counts[client.endpoint] += 1
-            standby = getattr(client._link, "standby", None)
+            standby = getattr(client._connection, "standby", None)
             counts["standbys"] += standby is not None and standby.endpoint is not None
             if session is not None:
                 counts["renewed"] += session._renewal.deadline > self._marked.get(session, 0.0)

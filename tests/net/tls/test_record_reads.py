@@ -56,7 +56,7 @@ def test_a_context_of_the_application_keeps_its_reader():
         def context(self):
             return own
 
-    link = Client("https://127.0.0.1:1", tls=OwnTls())._link
+    link = Client("https://127.0.0.1:1", tls=OwnTls())._connection
     assert link.tls_contexts.context(link.endpoint) is own
     assert own.sslobject_class is ssl.SSLObject
 

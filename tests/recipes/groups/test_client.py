@@ -222,8 +222,8 @@ async def test_a_barrier_survives_a_broken_connection(
     others."""
 
     def cut() -> None:
-        assert client._link._socket is not None
-        client._link._socket.abort(ConnectionLost("cut"))
+        assert client._connection._socket is not None
+        client._connection._socket.abort(ConnectionLost("cut"))
 
     async with Client(server.url) as other:
         first, second = client.groups.join("cut", size=2), other.groups.join("cut", size=2)

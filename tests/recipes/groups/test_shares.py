@@ -137,7 +137,7 @@ async def test_a_cancelled_ticket_for_a_part_is_requested_again(client: Client) 
         taking = asyncio.create_task(has(second, 1))
         while not (queue := (await client.locks.get("asked/1")).queue):  # noqa: ASYNC110 - nobody tells
             await asyncio.sleep(0.01)
-        await client._link.call(LockCancel("default", "asked/1", queue[0].ticket))
+        await client._connection.call(LockCancel("default", "asked/1", queue[0].ticket))
         await has(first, 1)
         giving = asyncio.create_task(anext(first))
         async with asyncio.timeout(20):

@@ -120,7 +120,7 @@ async def test_a_closed_worker_hands_its_run_over(
 async def test_a_run_passes_over_a_dead_worker(server: CoordinatorProcess):
     """A worker whose session outlives it holds a run up only briefly, and uses no try."""
     async with Client(server.url) as client:
-        call = client._link.call
+        call = client._connection.call
         await call(ScheduleSet("default", "dead", NIGHTLY))
         session = (await call(SessionOpen(600_000))).session
         await call(ScheduleJoin("default", "dead", session, "dead", confirms=True))

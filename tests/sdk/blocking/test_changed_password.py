@@ -75,8 +75,8 @@ async def test_a_local_copy_uses_the_new_password_in_the_next_cluster(url: str) 
         await client.auth.whoami()
         async with client.cache("a") as copy:
             await copy._switch_cluster()
-            await copy._link.reach()
-            assert copy._link.connected
+            await copy._connection.reach()
+            assert copy._connection.connected
 
 
 def test_connect_fails_until_the_password_is_accepted(url: str) -> None:

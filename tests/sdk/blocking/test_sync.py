@@ -255,7 +255,7 @@ def test_the_first_call_connects(unused_tcp_port: int) -> None:
         while not client.connected:
             with contextlib.suppress(ConnectFailed):
                 client.connect()
-        client._inner._link.conversation.timeout = None  # The machine may be busy.
+        client._inner._connection.protocol_state.timeout = None  # The machine may be busy.
         with client, lock:
             assert lock.held
     assert client.closed

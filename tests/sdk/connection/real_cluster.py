@@ -103,6 +103,6 @@ async def connect(member: Member, spare: Member) -> Client:
     """Return a client of a member, once it has a standby at another."""
     client = await Client(member.url, spare.url, spread="none").connect()
     await asyncio.sleep(standby.FIRST_SECONDS[1] + 1)
-    assert client._link.standby.endpoint is not None
-    assert client._link.standby.endpoint.url == spare.url
+    assert client._connection.standby.endpoint is not None
+    assert client._connection.standby.endpoint.url == spare.url
     return client

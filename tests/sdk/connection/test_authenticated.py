@@ -82,7 +82,7 @@ class Tokens:
         self.seen: set[str] = set()
 
     def more_than(self, number: int) -> bool:
-        self.seen.add(self._client._link.credentials.token)
+        self.seen.add(self._client._connection.credentials.token)
         return len(self.seen) > number
 
 
@@ -92,9 +92,9 @@ async def test_token_renewal_disturbs_no_lock_or_watch(
     """With tokens that last a second, a lock and a watch survive on one connection."""
     await make(root, "ada", SECRET)
     async with Client(server.url, auth=Password("ada", SECRET)) as client:
-        tokens, hello = Tokens(client), client._link.hello
+        tokens, hello = Tokens(client), client._connection.hello
         assert await hold(client, "ada", lambda: tokens.more_than(3)) > 3
-        assert client._link.hello is hello
+        assert client._connection.hello is hello
 
 
 @pytest.fixture(scope="module")
@@ -115,10 +115,10 @@ def test_five_second_tokens_hold_for_a_minute() -> None:
         loop = asyncio.get_running_loop()
         async with Client(member.url, auth=ROOT) as client:
             tokens, end = Tokens(client), loop.time() + 60
-            hello = client._link.hello
+            hello = client._connection.hello
             await hold(client, "m", lambda: tokens.more_than(1000) or loop.time() > end)
             assert len(tokens.seen) > 12
-            assert client._link.hello is hello
+            assert client._connection.hello is hello
 
     play(scene, seed=1, auth_token="jwt,ttl=5s", password_cost=10)
 
@@ -374,11 +374,11 @@ async def test_a_client_keeps_writing_when_its_token_names_another_user(
     secrets = [key.secret for key in keys]
     async with Client(server.url, auth=Token(lambda: secrets[0])) as client:
         await client.kv.put("before/k", "")
-        former_id = client._link.conversation.client
+        former_id = client._connection.protocol_state.client
         del secrets[0]
         await root.auth.revoke_key(keys[0].key)
         await client.kv.put("before/k", "")
-        assert client._link.conversation.client not in (0, former_id)
+        assert client._connection.protocol_state.client not in (0, former_id)
         stored = await client.kv.get("before/k")
         assert stored is not None
         assert stored.version == 2

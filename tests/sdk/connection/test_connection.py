@@ -553,7 +553,7 @@ async def test_https_endpoints_speak_tls(tmp_path: Path) -> None:
 async def test_an_unclosed_client_warns(server: FakeServer) -> None:
     """Only a client that is dropped without being closed gives a ResourceWarning."""
     client = await Client(server.url).connect()
-    link = client._link
+    link = client._connection
     with pytest.warns(ResourceWarning, match="unclosed <Client 'http"):
         del client
     await link.stop()

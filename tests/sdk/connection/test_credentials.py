@@ -254,7 +254,7 @@ async def test_a_stream_outlasts_failed_requests_for_the_next_token(guarded: Fak
     async with Client(guarded.url, auth=Token(fetch)) as client, client.kv.watch("a") as watch:
         gate.tokens = {"second": "ada"}
         failures += [OSError("502")] * 3
-        client._link.abort(ConnectionError())
+        client._connection.abort(ConnectionError())
         written = await client.kv.put("a")
         assert (await anext(watch)).revision == written.revision
         assert not failures
@@ -311,7 +311,7 @@ async def test_a_credential_rejected_later_is_not_retried_forever(
             await client.kv.put("a")
         tried = gate.proofs["Login"]
         assert tried <= 4
-        await until(lambda: client._link._demand is not None)  # until it is asked again
+        await until(lambda: client._connection._demand is not None)  # until it is asked again
         assert gate.proofs["Login"] == tried
         gate.passwords["ada"] = SECRET
         await client.kv.put("a")

@@ -22,7 +22,7 @@ def asked(server: FakeServer) -> int:
 
 def knows(client: Client, server: FakeServer) -> bool:
     """Whether a client would go to a server."""
-    return any(endpoint.url == server.url for endpoint in client._link._rotation.all)
+    return any(endpoint.url == server.url for endpoint in client._connection._rotation.all)
 
 
 async def test_a_membership_change_refreshes_the_endpoints(

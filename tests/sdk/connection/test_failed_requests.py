@@ -165,12 +165,12 @@ async def test_a_forgotten_client_gets_a_new_id(server: FakeServer, fast: RetryP
     writes are applied, once and in order."""
     async with Client(server.url, retry=fast) as client, asyncio.timeout(10):
         await client.kv.put("a", "0")
-        former = client._link.conversation.client
+        former = client._connection.protocol_state.client
         server.cluster.clients.clear()
         results = await asyncio.gather(*(client.kv.put("a", str(n)) for n in range(1, 30)))
         revisions = [result.revision for result in results]
         assert revisions == sorted(revisions)
-        assert client._link.conversation.client not in (0, former)
+        assert client._connection.protocol_state.client not in (0, former)
         assert set(server.cluster.applied.values()) == {1}
         greetings = [one for member in server.members for one in member.seen if type(one) is Hello]
         assert [greeting.client for greeting in greetings] == [0, 0]

@@ -78,9 +78,9 @@ def test_a_login_on_a_dead_standby_does_not_suspend_the_other_attempts() -> None
         async with client_of(network, auth=Password("ada", "hunter2")) as client:
             session = await client.sessions.open()
             await asyncio.sleep(FIRST_SECONDS[1] + 1)
-            assert client._link.standby.endpoint is not None
+            assert client._connection.standby.endpoint is not None
             forget_connections(network)
-            client._link.credentials._token = ""  # The token is due at this very moment.
+            client._connection.credentials._token = ""  # The token is due at this very moment.
             network.members[0].kill()
             await asyncio.sleep(30)
             assert session.alive

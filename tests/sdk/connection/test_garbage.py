@@ -61,7 +61,7 @@ def test_an_ended_line_is_freed(monkeypatch: pytest.MonkeyPatch, is_refused: boo
 
     async def scene(members: list[Member]) -> None:
         async with Client(members[0].url) as client:
-            standby = client._link.standby
+            standby = client._connection.standby
             standby.pause()
             members[1].is_down = is_refused
             with contextlib.suppress(ConnectionRefusedError):

@@ -44,7 +44,7 @@ def test_a_slower_attempt_becomes_the_standby():
         async with client_of(members) as client:
             await asyncio.sleep(7)
             assert client.endpoint == members[1].url
-            assert client._link.standby.endpoint == client._link.endpoints[0]
+            assert client._connection.standby.endpoint == client._connection.endpoints[0]
             await asyncio.sleep(SETTLED_SECONDS)
             assert handshakes(members) == [1, 1, 0]
 
@@ -74,7 +74,9 @@ def test_only_a_balancer_gets_a_new_handshake_after_a_refusal(is_balancer: bool,
         async with client:
             for _ in range(3):
                 with pytest.raises(NoLeader):
-                    await client._link.standby.open_at(client._link.endpoints[1], is_urgent=True)
+                    await client._connection.standby.open_at(
+                        client._connection.endpoints[1], is_urgent=True
+                    )
             assert members[1].handshakes == expected
 
     play(scene)
@@ -91,7 +93,7 @@ def test_only_in_a_small_cluster_does_a_client_wait_for_a_lost_member(size: int,
             await asyncio.sleep(standby.RESTART_SECONDS - 1)
             assert members[2].handshakes == (size > 3)
             await asyncio.sleep(standby.NEXT_SECONDS[1] + 2)
-            assert client._link.standby.endpoint == client._link.endpoints[2]
+            assert client._connection.standby.endpoint == client._connection.endpoints[2]
 
     play(scene)
 
@@ -109,7 +111,7 @@ def test_a_rolling_restart_costs_three_handshakes_for_two_broken_connections():
             await asyncio.sleep(20)
             member.is_down = False
             await asyncio.sleep(SETTLED_SECONDS)
-        assert all(client._link.standby.endpoint for client in clients)
+        assert all(client._connection.standby.endpoint for client in clients)
         assert sum(handshakes(members)) - before == 3 * len(clients)
         await asyncio.gather(*(client.close() for client in clients))
 
@@ -150,10 +152,10 @@ def test_a_client_without_a_standby_does_not_run_ahead_of_a_rolling_restart():
     async def scene(members: list[Member]) -> None:
         async with client_of(members) as client:
             for successor in (members[1], members[0]):
-                socket = client._link._socket
+                socket = client._connection._socket
                 assert socket is not None
                 others = [member.url for member in members if member.url != client.endpoint]
-                client._link._rotation.learn(others)  # A closing notice lists only these.
+                client._connection._rotation.learn(others)  # A closing notice lists only these.
                 socket.data_received(b"\x88\x02" + (1012).to_bytes(2))
                 socket.abort(ConnectionError())
                 await asyncio.sleep(1)
@@ -173,7 +175,9 @@ def test_a_standby_waits_for_the_queued_attempts_of_its_process(monkeypatch: pyt
             crowd = [Client(members[1].url) for _ in range(60)]
             connecting = asyncio.gather(*(one.connect() for one in crowd))
             await asyncio.sleep(0.01)
-            await client._link.standby.open_at(client._link.endpoints[1], is_urgent=False)
+            await client._connection.standby.open_at(
+                client._connection.endpoints[1], is_urgent=False
+            )
             assert all(one.connected for one in crowd)
             await connecting
             await asyncio.gather(*(one.close() for one in crowd))

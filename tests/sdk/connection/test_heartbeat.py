@@ -75,7 +75,7 @@ class World:
             self.members = members
             self._count_timers(asyncio.get_running_loop())
             async with Client(members[0].url) as client:
-                client._link.standby.pause()  # It has a schedule of its own, and its own tests.
+                client._connection.standby.pause()  # It has its own schedule, and its own tests.
                 try:
                     return await scene(client)
                 finally:

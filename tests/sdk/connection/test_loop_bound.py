@@ -58,11 +58,11 @@ async def test_a_child_forked_in_a_coroutine_leaves_the_parent_alone(
     connected; the child uses the same client in its own event loop."""
     async with Client(coordinator.url) as client, asyncio.timeout(20):
         async with client.locks.lock("job", ttl=30) as lock, client.kv.watch("seen") as watch:
-            held = client._link.conversation.client
+            held = client._connection.protocol_state.client
 
             async def work() -> None:
                 await client.kv.put("seen", str(os.getpid()))
-                assert client._link.conversation.client != held
+                assert client._connection.protocol_state.client != held
                 assert not await client.locks.lock("job").try_acquire()
 
             assert in_a_child(lambda: asyncio.run(work())) == 0
@@ -80,7 +80,7 @@ async def test_a_child_forked_in_a_coroutine_leaves_the_parent_alone(
             assert lock.held
             assert (await anext(watch)).value != str(os.getpid()).encode()
             assert watch.resumes == 0
-            assert client._link.conversation.client == held
+            assert client._connection.protocol_state.client == held
 
 
 def test_a_client_made_before_a_fork_works_after_it(coordinator: CoordinatorProcess) -> None:
@@ -186,7 +186,7 @@ def test_a_lock_in_a_new_event_loop_gets_a_new_session(
 def test_finished_event_loops_leave_nothing_behind(coordinator: CoordinatorProcess) -> None:
     """Their sockets are closed at once, and an old connection keeps no later one alive."""
     client = Client(coordinator.url)
-    first = client._link
+    first = client._connection
     asyncio.run(client.connect())
     links = []
     sockets = []

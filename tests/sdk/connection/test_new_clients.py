@@ -91,11 +91,11 @@ def test_a_long_running_client_makes_no_comparison() -> None:
         )
         async with client_of(network) as client:
             await asyncio.sleep(FIRST_SECONDS[1] + 1)
-            greeting, before = client._link.hello, handshakes(network)
+            greeting, before = client._connection.hello, handshakes(network)
             network.members[0].freeze()
             write = asyncio.ensure_future(client.kv.put("key", "value"))
             await asyncio.sleep(3)
-            assert (client._link.hello, handshakes(network)) == (greeting, before)
+            assert (client._connection.hello, handshakes(network)) == (greeting, before)
             await write
 
     play(scene)

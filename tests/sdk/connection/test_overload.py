@@ -31,11 +31,11 @@ POLL_SECONDS = 0.25
 def test_a_client_without_a_session_stays_while_all_members_are_slow():
     async def scene(members: list[Member]) -> None:
         async with await connect(members[1], members[2]) as client:
-            greeting = client._link.hello
+            greeting = client._connection.hello
             for member in members:
                 member.host.disk.congestion = 6
             await client.kv.put("key", "value")
-            assert client._link.hello is greeting
+            assert client._connection.hello is greeting
 
     play(scene)
 
@@ -54,14 +54,14 @@ def test_a_holder_keeps_its_connection_and_seldom_pings_while_renewals_are_slow(
     async def scene(network: Network) -> None:
         network.has_firewall = False
         async with Client(*network.cluster.urls) as client:
-            greeting, lock = client._link.hello, await client.locks.lock("lock").acquire()
+            greeting, lock = client._connection.hello, await client.locks.lock("lock").acquire()
             for seconds in (2, 5.2):
                 for member in network.members:
                     member.leader_seconds = seconds
                 await asyncio.sleep(6)
             with patch.object(heartbeat, "Ping", wraps=heartbeat.Ping) as pings:
                 await asyncio.sleep(100)
-            assert (lock.held, client._link.hello is greeting) == (True, True)
+            assert (lock.held, client._connection.hello is greeting) == (True, True)
             assert pings.call_count <= 35
             for member in network.members:
                 member.leader_seconds = 0

@@ -54,7 +54,7 @@ def run_seed(seed: int, layout: str) -> None:
             writer = Writer(client, pause=(20.0, 0.3)[seed % 2])
             for _ in range(FAULTS):
                 await asyncio.sleep(chance.uniform(5, 20))
-                current = members[client._link.conversation.header.member - 1]
+                current = members[client._connection.protocol_state.header.member - 1]
                 victim = chance.choice([current, current, *members])
                 fault = chance.choice([victim.kill, victim.freeze, victim.cut_off])
                 network.routes = chance.sample(members, len(members))

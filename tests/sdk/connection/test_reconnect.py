@@ -63,7 +63,7 @@ def test_an_earlier_attempt_may_still_win() -> None:
         async with Client(*urls(members)) as client:
             assert client.endpoint == members[0].url
             assert [member.handshakes for member in members] == [1, 1, 1]
-            assert not client._link.conversation.busy()
+            assert not client._connection.protocol_state.busy()
 
     play(scene)
 
@@ -180,7 +180,7 @@ def test_a_learned_endpoint_of_another_cluster_proves_nothing() -> None:
     async def scene(members: list[Member]) -> None:
         stranger = Cluster(78)
         async with Client(members[0].url) as client:
-            client._link._rotation.learn(urls(members))
+            client._connection._rotation.learn(urls(members))
             await client.services.register("web", address="127.0.0.1", port=1)
             for member in members:
                 member.kill()

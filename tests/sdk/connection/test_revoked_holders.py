@@ -90,7 +90,7 @@ async def test_an_instance_is_deregistered(users: Users) -> None:
         assert registration.session is not None
         removal = ServiceDeregister("default", users.name, "one", registration.session.id)
         with pytest.raises(PermissionDenied):
-            await users.stranger._link.call(removal)
+            await users.stranger._connection.call(removal)
     assert not await users.root.services.discover(users.name)
 
 
@@ -104,7 +104,7 @@ async def test_a_job_is_abandoned_and_gets_no_outcome(users: Users) -> None:
 
 
 async def test_a_batch_is_settled_and_a_waiter_leaves(users: Users) -> None:
-    link, name = users.holder._link, users.name
+    link, name = users.holder._connection, users.name
     session = (await users.holder.sessions.open()).id
 
     def take(owner: str) -> LimitTake:
@@ -119,9 +119,9 @@ async def test_a_batch_is_settled_and_a_waiter_leaves(users: Users) -> None:
         LimitSettle("default", name, session, "first", batch.token, 1),
     ):
         with pytest.raises(PermissionDenied):
-            await users.stranger._link.call(request)
+            await users.stranger._connection.call(request)
         await link.call(request)
-    limit = await users.root._link.call(LimitGet("default", name))
+    limit = await users.root._connection.call(LimitGet("default", name))
     assert not limit.holders
     assert not limit.queue
 
@@ -151,13 +151,13 @@ async def test_a_waiting_worker_leaves(users: Users) -> None:
 
 async def test_an_offer_can_only_be_passed_on(users: Users) -> None:
     """Finishing it would use up a run that has not begun."""
-    link, name = users.holder._link, users.name
+    link, name = users.holder._connection, users.name
     session = (await users.holder.sessions.open()).id
     await link.call(ScheduleSet("default", name, "@yearly"))
     await link.call(ScheduleJoin("default", name, session, "worker", "ticket", confirms=True))
     await users.revoke()
     await users.root.schedules.run(name)
-    offer = await users.root._link.call(ScheduleTicket("default", name, "ticket"))
+    offer = await users.root._connection.call(ScheduleTicket("default", name, "ticket"))
     assert offer.state == GRANTED
     with pytest.raises(PermissionDenied):
         await link.call(ScheduleFinish("default", name, session, "worker", offer.token, DONE, ""))

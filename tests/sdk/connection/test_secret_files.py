@@ -73,7 +73,7 @@ async def test_locks_survive_a_rotation(tmp_path):
                 client.locks.lock("a", ttl=60) as lock,
             ):
                 await root.auth.change_password("root", SECRET * 2, current_password=SECRET)
-                client._link.abort(ConnectionLost("the member restarts"))
+                client._connection.abort(ConnectionLost("the member restarts"))
                 with pytest.raises(Unauthenticated, match=re.escape(str(file))):
                     await client.kv.get("a")
                 file.write_text(SECRET * 2)
@@ -128,7 +128,7 @@ async def test_streams_survive_a_rotation_but_not_a_revocation(kind, tmp_path):
                 lock = client.locks.lock("a", ttl=600)
                 async with root.locks.lock("a", ttl=600):
                     waiter = asyncio.ensure_future(lock.acquire())
-                    streams = client._link.conversation._streams
+                    streams = client._connection.protocol_state._streams
                     while not any(getattr(one, "has_ticket", False) for one in streams.values()):
                         await root.kv.get("a")
                     opened = set(streams)

@@ -99,15 +99,17 @@ async def test_the_python_client(site: Site) -> None:
     """This covers a standby, a failover, and a download after it."""
     async with Client(site.tunnel.url, auth=Token(site.guarded.root)) as client:
         with suppress(ClusterMismatch, ConnectionLost):
-            await client._link.standby.open_at(client._link.endpoints[-1], is_urgent=True)
+            await client._connection.standby.open_at(
+                client._connection.endpoints[-1], is_urgent=True
+            )
         await site.tunnel.close()
         if site.is_member:
             await client.kv.put("after", "1")
             assert (await client.cluster.snapshot(BytesIO())).size_bytes > 0
             assert client.endpoint == site.advertised.url
         else:
-            await until(lambda: not client._link.connected)
-            client._link._rotation.choose(client._link.endpoints[-1])
+            await until(lambda: not client._connection.connected)
+            client._connection._rotation.choose(client._connection.endpoints[-1])
             download = asyncio.ensure_future(client.cluster.snapshot(BytesIO()))
             await check_silence(site, 3)
             download.cancel()

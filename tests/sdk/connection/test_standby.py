@@ -103,7 +103,7 @@ def test_the_option_chooses_the_endpoints_in_use(spread: str, given: int, used: 
         clients = await fleet(members[:given], 30, spread=spread)
         await asyncio.sleep(SETTLED_SECONDS)
         assert {one.endpoint for one in clients} == {member.url for member in members[:used]}
-        assert all(client._link.standby.endpoint for client in clients)
+        assert all(client._connection.standby.endpoint for client in clients)
         await close(clients)
         await asyncio.sleep(1)
         assert not any(member.connections for member in members)
@@ -137,7 +137,7 @@ def test_a_client_that_always_has_a_call_in_flight_moves_without_resending_one()
             members[0].is_down, members[1].delay, members[2].delay = False, 0.05, 0.05
             calls = []
             for _ in range(round(SETTLED_SECONDS / 0.03)):
-                calls.append(client._link.call_once(Ping()))
+                calls.append(client._connection.call_once(Ping()))
                 await asyncio.sleep(0.03)
             assert client.endpoint == members[0].url
             await asyncio.gather(*calls)
@@ -164,7 +164,7 @@ def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pyte
         await asyncio.sleep(standby.FIRST_SECONDS[1])
         assert members[0].handshakes == tls.STANDBYS_AT_ONCE
         await asyncio.sleep(standby.CHECK_SECONDS)
-        assert all(client._link.standby.endpoint for client in clients)
+        assert all(client._connection.standby.endpoint for client in clients)
         await close(clients)
 
     play(scene)
@@ -239,9 +239,9 @@ async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
         while not (await other.locks.get("l")).waiting:
             pass
         second = asyncio.create_task(other.locks.lock("l").acquire())
-        link, visited = client._link, set()
+        link, visited = client._connection, set()
         for number in range(12):
-            await until(lambda: link.standby.endpoint and not link.conversation.awaits_answers())
+            await until(lambda: link.standby.endpoint and not link.protocol_state.awaits_answers())
             publishing = asyncio.ensure_future(other.topics.publish("t", str(number)))
             assert link.standby.endpoint is not None
             link.move_to(link.standby.endpoint)
@@ -271,7 +271,7 @@ async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: 
             revision = (await client.kv.put("busy", "1")).revision
         list(cluster.members["a"].node.hub.progress_steps())  # A member does this periodically.
         await client.kv.compact(revision)
-        client._link.move_to(client._link.endpoint)
+        client._connection.move_to(client._connection.endpoint)
         await client.kv.put("quiet", "1")
         assert (await anext(watch)).value == b"1"
 
@@ -282,9 +282,9 @@ async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: 
 async def test_a_client_that_could_miss_signals_does_not_move(tmp_path: Path):
     async with together(tmp_path, apis()) as cluster, Client(cluster.url("a")) as client:
         async with client.topics.listen("t"):
-            await until(lambda: not client._link.conversation.busy())
-            assert not client._link.conversation.may_move()
-        await until(client._link.conversation.may_move)
+            await until(lambda: not client._connection.protocol_state.busy())
+            assert not client._connection.protocol_state.may_move()
+        await until(client._connection.protocol_state.may_move)
 
 
 @pytest.mark.medium
@@ -298,8 +298,8 @@ async def test_a_client_finds_a_leader_through_its_standby(
     async with together(tmp_path, apis()) as cluster:
         name = cluster.follower()
         async with Client(*urls_from(cluster, name), spread="none") as client:
-            await until(lambda: client._link.standby.endpoint)
-            target = client._link.standby.endpoint
+            await until(lambda: client._connection.standby.endpoint)
+            target = client._connection.standby.endpoint
             assert target is not None
             cluster.cut_off(name)
             await until(lambda: client.endpoint == target.url)

@@ -190,7 +190,7 @@ async def test_renewed_files_are_read_at_the_next_connection(authority: Authorit
                     (ca, cert, key), (later.file, *later.issue("client")), strict=True
                 ):
                     os.replace(source, target)
-                client._link._rotation.learn([f"https://localhost:{renewed.port}"])
+                client._connection._rotation.learn([f"https://localhost:{renewed.port}"])
                 server.drop()
                 await client.kv.put("b")
                 assert client.endpoint.endswith(str(renewed.port))
@@ -207,9 +207,9 @@ async def test_a_client_may_start_during_a_certificate_renewal(authority: Author
         tls = TLS(ca=authority.file, cert=cert, key=key)
         client = Client(f"https://localhost:{server.port}", tls=tls, retry=FAST)
         connecting = asyncio.ensure_future(client.connect())
-        while client._link.conversation.last_error is None:  # noqa: ASYNC110 - nobody tells us
+        while client._connection.protocol_state.last_error is None:  # noqa: ASYNC110 - nobody tells us
             await asyncio.sleep(0)
-        assert "does not match the private key" in str(client._link.conversation.last_error)
+        assert "does not match the private key" in str(client._connection.protocol_state.last_error)
         os.replace(new_key, key)
         await connecting
         await client.close()
@@ -242,7 +242,7 @@ async def test_a_standby_opens_after_the_ca_file_was_deleted(authority: Authorit
         Client(f"https://localhost:{server.port}", tls=TLS(ca=authority.file)) as client,
     ):
         os.unlink(authority.file)
-        line = Line(client._link, client._link.endpoint, 30, is_urgent=False)
+        line = Line(client._connection, client._connection.endpoint, 30, is_urgent=False)
         await line.opened()
         line.close()
         await line.socket.lost

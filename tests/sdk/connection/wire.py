@@ -7,8 +7,8 @@ from collections import deque
 from typing import Any
 
 from coordinator_sdk._connection.calls import call_for
-from coordinator_sdk._connection.conversation import Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy
+from coordinator_sdk._connection.protocol_state import ProtocolState
 from coordinator_sdk.protocol import kv
 from coordinator_sdk.protocol.codec import MSGPACK
 from tests.sdk.model import Cluster, ModelConnection
@@ -43,7 +43,7 @@ class Wire:
 
     def __init__(self, timeout: float | None = None) -> None:
         self.cluster = Cluster()
-        self.session = Conversation(RetryPolicy(), random.Random(1).random, timeout)
+        self.session = ProtocolState(RetryPolicy(), random.Random(1).random, timeout)
         self.member: ModelConnection | None = None
         self.answers: deque[bytes] = deque()
         self.now = 1000.0

@@ -74,7 +74,7 @@ def end_session(client: Client, session: int) -> None:
     portal: Any = vars(client)["_portal"]
 
     async def end() -> None:
-        await portal.client._link.call(SessionClose(session))
+        await portal.client._connection.call(SessionClose(session))
 
     portal.run(end)
 

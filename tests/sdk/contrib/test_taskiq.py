@@ -252,7 +252,7 @@ async def test_shutdown_lets_a_running_task_finish() -> None:
 
             async def outlast() -> str:
                 begun.set()
-                await until(lambda: worker._client._link.workers.is_stopping, interval=0.01)
+                await until(lambda: worker._client._connection.workers.is_stopping, interval=0.01)
                 return "done"
 
             worker.register_task(outlast, task_name="outlast")

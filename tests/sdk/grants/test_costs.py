@@ -36,7 +36,7 @@ async def test_a_grant_takes_two_requests_with_or_without_waiting(tmp_path: Path
                 costs = {
                     "requests": calls.count("Ticket._make_release")
                     + calls.count("TicketStream.request"),
-                    "batches": calls.count("Conversation.take"),
+                    "batches": calls.count("ProtocolState.take"),
                     "frames": calls.count("WebSocket.send"),
                 }
                 assert costs == dict.fromkeys(costs, 4), "two for each of two grants"

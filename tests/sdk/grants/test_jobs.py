@@ -59,7 +59,7 @@ async def until_job(
 
 async def until_following(*clients: Client) -> None:
     """Wait until the clients that asked for a job follow its runner."""
-    while not all(client._link.conversation.has_streams() for client in clients):  # noqa: ASYNC110
+    while not all(client._connection.protocol_state.has_streams() for client in clients):  # noqa: ASYNC110
         await asyncio.sleep(0)
 
 
@@ -141,7 +141,7 @@ async def test_a_waiter_takes_over_an_abandoned_job(replicas: list[Client], end:
         async with third.sessions.open():
             from coordinator_sdk.protocol.sessions import SessionClose
 
-            await third._link.call(SessionClose(job.runner.session))
+            await third._connection.call(SessionClose(job.runner.session))
         with pytest.raises(JobLost):
             await working
     assert is_cancelled.is_set()

@@ -105,7 +105,7 @@ async def test_a_late_renewal_saves_only_a_session_that_nobody_found_lost(client
     for session in (asked, unasked):
         session._renewal.deadline -= TTL
     assert not in_thread(lambda: asked.alive)
-    client._link.renewals.answered([asked.id, unasked.id], [1000 * TTL] * 2, now())
+    client._connection.renewals.answered([asked.id, unasked.id], [1000 * TTL] * 2, now())
     assert (asked.alive, unasked.alive) == (False, True)
     await asyncio.wait_for(asked.lost.wait(), 0.001)
 
@@ -206,7 +206,7 @@ def test_a_synchronous_check_gives_the_loop_a_turn():
         turns, had_turn = [], 0
         for number in range(100):
             # Unlike `call_soon_threadsafe`, this does not wake the loop.
-            lock._inner._link.own_loop.call_soon(turns.append, number)
+            lock._inner._connection.own_loop.call_soon(turns.append, number)
             lock.check()
             had_turn += number in turns
         assert had_turn > 50

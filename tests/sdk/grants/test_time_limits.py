@@ -27,7 +27,7 @@ from coordinator_sdk import (
     WouldDeadlock,
     sync,
 )
-from coordinator_sdk._grants import steps, time_limit
+from coordinator_sdk._grants import thread_calls, time_limit
 from tests.sdk.server import FakeServer
 from tests.support.call_counts import counted_calls
 from tests.support.member import running
@@ -54,7 +54,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 @pytest.fixture
 def short_margin(monkeypatch: pytest.MonkeyPatch) -> None:
     """Wait only briefly for a stuck holder; a short TTL could expire on a busy machine."""
-    monkeypatch.setattr(steps, "margin", lambda _: SHORT)
+    monkeypatch.setattr(thread_calls, "margin", lambda _: SHORT)
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ async def test_a_client_that_anyio_cancels_releases_everything(
         async with Client(server.url) as canceled:
             for title, kind in HELD.items():
                 await kind.take(kind.make(canceled, title))
-            socket = canceled._link._socket
+            socket = canceled._connection._socket
             scope.cancel()
             if moment == "in the block":
                 await anyio.sleep_forever()

@@ -20,13 +20,13 @@ import pytest
 
 from coordinator_sdk import Client, ClientClosed, NotFound, NotHeld, sync
 from coordinator_sdk._connection.process import innermost_frames
-from coordinator_sdk._grants import steps
-from coordinator_sdk._grants.steps import _step_in
+from coordinator_sdk._grants import thread_calls
+from coordinator_sdk._grants.thread_calls import _step_in
 from coordinator_sdk.testing import running
 from coordinator_sdk.web import coordinated
 from tests.sdk.holding.candidates import Candidate
 from tests.sdk.holding.stepping import TTL
-from tests.support.steps import steps_of
+from tests.support.thread_calls import thread_calls_of
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process]
@@ -337,7 +337,7 @@ async def test_a_step_that_outlasts_the_ttl_is_reported(
     async with Client(str(judge.endpoint)) as client:
         async with client.locks.lock(name, ttl=TTL):
             await step.abandon("to_thread")
-        monkeypatch.setattr("coordinator_sdk._grants.steps.now", lambda: float("inf"))
+        monkeypatch.setattr("coordinator_sdk._grants.thread_calls.now", lambda: float("inf"))
         await asyncio.to_thread(
             block_until, "the release", lambda: not holder(judge, "locks", name)
         )
@@ -352,7 +352,7 @@ async def test_a_late_release_watches_only_its_own_step(
         async with client.locks.lock(name, ttl=TTL):
             await step.abandon("to_thread")
         search = Mock(return_value=())
-        monkeypatch.setattr("coordinator_sdk._grants.steps._running_steps", search)
+        monkeypatch.setattr("coordinator_sdk._grants.thread_calls._running_thread_calls", search)
         step.may_end.set()
         await asyncio.to_thread(
             block_until, "the release", lambda: not holder(judge, "locks", name)
@@ -387,7 +387,7 @@ async def test_an_ordinary_release_looks_at_no_thread(
     async def work() -> None:
         if way != "empty":
             await client.kv.put(name, "")
-        monkeypatch.setattr(steps, "_running_steps", search)
+        monkeypatch.setattr(thread_calls, "_running_thread_calls", search)
         if way == "raising":
             raise KeyError
 
@@ -404,20 +404,22 @@ async def test_an_ordinary_release_looks_at_no_thread(
 async def test_many_threads_make_searches_rare_and_only_pools_are_read(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    may_end, frames = threading.Event(), Mock(wraps=steps.innermost_frames)
+    may_end, frames = threading.Event(), Mock(wraps=thread_calls.innermost_frames)
     threads = [threading.Thread(target=may_end.wait) for _ in range(100)]
-    monkeypatch.setattr(steps, "innermost_frames", frames)
-    monkeypatch.setattr(steps, "time", Mock(monotonic=lambda: 1.0))
-    monkeypatch.setattr(steps, "_last_search", (0.0, frozenset()))
+    monkeypatch.setattr(thread_calls, "innermost_frames", frames)
+    monkeypatch.setattr(thread_calls, "time", Mock(monotonic=lambda: 1.0))
+    monkeypatch.setattr(thread_calls, "_last_search", (0.0, frozenset()))
     await asyncio.to_thread(int)
-    few = steps_of(lambda: list(steps._running_steps()))
+    few = thread_calls_of(lambda: list(thread_calls._running_thread_calls()))
     for thread in threads:
         thread.start()
     try:
-        assert steps_of(lambda: list(steps._running_steps())) <= few + 4 * len(threads)
+        assert thread_calls_of(lambda: list(thread_calls._running_thread_calls())) <= few + 4 * len(
+            threads
+        )
         frames.reset_mock()
         for _ in range(3):
-            steps.earlier_steps()
+            thread_calls.earlier_thread_calls()
         frames.assert_called_once()
     finally:
         may_end.set()
@@ -516,7 +518,7 @@ async def test_an_unrelated_step_delays_no_release(
         await step.begun()
         if pool == "abandoned":
             unrelated.cancel()
-        await client._link.workers.drain()
+        await client._connection.workers.drain()
         leader.cancel()
         await asyncio.wait([leader])
         assert not holder(judge, "locks", name)
@@ -617,7 +619,7 @@ async def test_what_a_program_keeps_of_a_dropped_client_keeps_it_open(
         if kind != "sessions":
             kept = client.elections.lead(name) if kind == "lead" else client.groups.join(name)
         await use(kept)
-        return kept, client._link
+        return kept, client._connection
 
     async def wait_until_closed(link: Any) -> None:
         async with asyncio.timeout(PATIENCE_SECONDS):

@@ -59,7 +59,9 @@ class Service:
     async def register(self, name: str, **fields: Any) -> Any:
         session = await self.owner.sessions.open(ttl=600)
         fields = {"address": name, "port": 80, **fields}
-        await self.owner._link.call(ServiceRegister("default", "web", session.id, name, **fields))
+        await self.owner._connection.call(
+            ServiceRegister("default", "web", session.id, name, **fields)
+        )
         return session
 
     def expire(self, *sessions: Any) -> None:

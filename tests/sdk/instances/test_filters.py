@@ -43,7 +43,7 @@ async def client(server):
 async def test_discover_selects_the_same_instances_in_the_member_and_in_the_sdk(client):
     for wanted, selects in cases("statuses", "tags", "version", "zone", "metadata"):
         assert ids(await client.services.discover("web", **wanted)) == selects, wanted
-        answer = await client._link.call(ServiceDiscover("default", "web", **wanted))
+        answer = await client._connection.call(ServiceDiscover("default", "web", **wanted))
         assert ids(answer.instances) == selects, wanted
 
 

@@ -386,7 +386,7 @@ def test_a_held_signal_reaches_the_server_when_it_is_passed_on(
         other, may_pass = asyncio.Event(), asyncio.Event()
         loop.add_signal_handler(signal.SIGUSR1, other.set)
         async with Client() as client:
-            with filtering_wakeups(), client._link.workers.draining_first(hold):
+            with filtering_wakeups(), client._connection.workers.draining_first(hold):
                 os.kill(os.getpid(), signal.SIGTERM)
                 await caught.wait()
                 os.kill(os.getpid(), signal.SIGTERM)

@@ -150,7 +150,7 @@ async def web_workers(scene: Scene, client: Client) -> None:
 
     def registration_of(worker: Client) -> SharedRegistration:
         body = register_request(NAMESPACE, NAME, "one", "127.0.0.1", 80, (), None, "", "", 1)
-        return SharedRegistration(worker._link, worker.sessions, body, 60.0)
+        return SharedRegistration(worker._connection, worker.sessions, body, 60.0)
 
     await (await registration_of(client))._park()
     async with scene.client() as successor, registration_of(successor):

@@ -93,7 +93,7 @@ async def test_a_holder_may_read_only_the_limit_of_a_semaphore(tmp_path: Path) -
         scene.client() as client,
         client.locks.semaphore(NAME, limit=3),
     ):
-        call = client._link.call
+        call = client._connection.call
         limit = await call(SemaphoreGet(NAMESPACE, NAME, limit_only=True))
         assert limit == SemaphoreInfo(NAMESPACE, NAME, limit=3)
         for request in (

@@ -126,7 +126,7 @@ async def test_a_shutdown_cancels_an_endless_request(world: World, grace: float)
 
     running = asyncio.create_task(request())
     await has_begun.wait()
-    workers = owner.client._link.workers
+    workers = owner.client._connection.workers
     beginning = asyncio.create_task(workers.drain(600))  # As SIGTERM does.
     await until(lambda: len(workers.slots) == 2)  # The request's slot has joined the worker's.
     await asyncio.gather(beginning, workers.drain(0.2))

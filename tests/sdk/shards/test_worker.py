@@ -44,8 +44,8 @@ async def test_only_the_parts_that_move_are_restarted(world: World) -> None:
 
 async def test_many_parts_start_in_batches(world: World) -> None:
     owner = await world.owner(5 * BATCH)
-    await until(lambda: owner.client._link.workers.campaigns)
-    assert len(owner.client._link.workers.campaigns) < 5 * BATCH
+    await until(lambda: owner.client._connection.workers.campaigns)
+    assert len(owner.client._connection.workers.campaigns) < 5 * BATCH
     await sizes([owner], 5 * BATCH)
 
 
@@ -96,7 +96,7 @@ def start_loop(world: World, owner: Owner) -> None:
 
 async def change_status(world: World, owner: Owner, status: str, by: str) -> None:
     """Set a status, and wait until the owner has heard of it."""
-    instances, registration = owner.client._link.workers.instances, owner.registration
+    instances, registration = owner.client._connection.workers.instances, owner.registration
     await until(lambda: instances.status_of(registration))
     before = instances.status_of(registration)
     if by == "itself":
@@ -131,7 +131,7 @@ async def test_one_share_keeps_the_parts_if_all_drain_at_once(world: World) -> N
         start_loop(world, owner)
     await sizes(owners, 2, 2)
     for owner in owners:  # As SIGTERM does; neither can learn of the other in between.
-        owner.client._link.workers.instances.leave()
+        owner.client._connection.workers.instances.leave()
     await until(lambda: sorted(len(each.parts) for each in owners) == [0, 4])
     assert (await world.client.groups.get(world.name)).members == 1
 
@@ -384,7 +384,7 @@ async def test_a_second_worker_on_a_port_is_refused_until_the_first_has_gone(
 ) -> None:
     first, client = await world.owner(2), await world.connect()
     await sizes([first], 2)
-    claims = client._link.workers.instances.claims
+    claims = client._connection.workers.instances.claims
     if registers == "while serving":
         client.groups.shards(world.name, 2)(Part.serve)
         await until(lambda: claims)

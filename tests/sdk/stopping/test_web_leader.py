@@ -53,7 +53,7 @@ async def test_a_term_lasts_until_the_cleanup_has_ended(
         monkeypatch.setattr(web, "DEFAULT_TTL", 0.01)
     async with app():
         await leads.wait()
-        await app.client._link.workers.run_first_stage()  # SIGTERM begins with this.
+        await app.client._connection.workers.run_first_stage()  # SIGTERM begins with this.
     assert has_cleaned.is_set() != is_stuck
     async with Client(member.url) as client:
         assert len(await client.elections.list()) == is_stuck
@@ -77,7 +77,7 @@ async def test_a_loss_cancels_a_leader_that_is_already_stopping(member: Running)
     )
     async with app(), Client(member.url) as operator:
         term = await terms.get()
-        await app.client._link.workers.run_first_stage()
+        await app.client._connection.workers.run_first_stage()
         await operator.sessions.end(term.session.id)
         await term.lost.wait()
     assert is_cancelled_again.is_set()

@@ -153,13 +153,13 @@ def test_a_synchronous_batch_that_raises_uses_attempts(sync_client: sync.Client)
 async def test_a_short_poll_gets_a_waiting_message_and_idle_ones_cost_no_writes(
     client: Client,
 ) -> None:
-    takes, call = list[object](), client._link.call_uncancellable
+    takes, call = list[object](), client._connection.call_uncancellable
 
     def counting(body, *rest):
         takes.extend([body] * isinstance(body, MessageTake))
         return call(body, *rest)
 
-    client._link.call_uncancellable = counting
+    client._connection.call_uncancellable = counting
     consumer = client.topics.consume("orders", group="billing")
     for _ in range(3):
         await publish(client, "1", "2", "3")

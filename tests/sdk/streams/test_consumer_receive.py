@@ -101,7 +101,7 @@ async def test_a_read_that_is_canceled_too_late_keeps_the_order(
     client: Client, monkeypatch: pytest.MonkeyPatch, is_return_delayed: bool
 ) -> None:
     """A batch has just arrived. A request that is retried can be overtaken by a later one."""
-    link, send = client._link, client._link.call_uncancellable
+    link, send = client._connection, client._connection.call_uncancellable
 
     async def send_late(body: Any, limit: float) -> Any:
         await client.topics.publish("other", "")
@@ -134,7 +134,7 @@ async def test_a_stop_lets_the_reader_finish_its_batch(member, client: Client) -
     async with client.topics.consume("orders", group="billing") as consumer:
         message = await consumer.receive()
         assert message is not None
-        stopping = asyncio.create_task(client._link.workers.drain_for_signal(is_held=False))
+        stopping = asyncio.create_task(client._connection.workers.drain_for_signal(is_held=False))
         await until(lambda: consumer._worker.is_stopping)
         assert await consumer.receive(3600) is None
         await message.ack()
@@ -156,7 +156,7 @@ async def test_a_poll_in_a_known_outage_does_not_wait_for_the_cluster(member, cl
         behind.topics.consume("orders", group="billing") as consumer,
         behind.topics.reader() as reader,
     ):
-        behind._link.use_only_given_endpoints()
+        behind._connection.use_only_given_endpoints()
         assert (consumer.stands_still, reader.stands_still) == (False, False)
         proxy.freeze()
         proxy.cut()

@@ -214,7 +214,7 @@ async def test_the_pause_after_a_failure_does_not_count_against_the_timeout(
     timeouts = []
 
     class Term:
-        name, _link, _session_or_ttl = "a", client._link, 10
+        name, _connection, _session_or_ttl = "a", client._connection, 10
 
         def __init__(self, timeout: float) -> None:
             timeouts.append(timeout)
@@ -231,7 +231,7 @@ async def test_the_pause_after_a_failure_does_not_count_against_the_timeout(
             raise ValueError
 
     monkeypatch.setattr(sdk_timeouts, "now", clock.time)
-    campaign = campaigns.Campaign(Work(fail_twice, is_async=True), Term, client._link, 0.5)
+    campaign = campaigns.Campaign(Work(fail_twice, is_async=True), Term, client._connection, 0.5)
     with contextlib.closing(clock):
         await asyncio.to_thread(clock.run_until_complete, campaign.run())
     assert timeouts == pytest.approx([0.5] * 3)
@@ -325,7 +325,7 @@ async def test_a_term_that_closing_prevents_causes_no_warning(
         return terms[-1]
 
     monkeypatch.setattr(client.elections, "lead", collect_and_lead)
-    client._link.closing = True  # As while `close` waits for the sessions to end.
+    client._connection.closing = True  # As while `close` waits for the sessions to end.
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         for _ in range(3):

@@ -33,7 +33,7 @@ def in_virtual_time(test: Callable[[Client], Awaitable[None]]) -> Callable[[], N
 
 async def set_ack_within(client: Client, seconds: int) -> None:
     group = ConsumerGroupSet("default", "billing", "orders", ack_within_ms=1000 * seconds)
-    await client._link.call(group)
+    await client._connection.call(group)
 
 
 async def assert_lost_after(message: ReceivedMessage, seconds: float) -> None:

@@ -254,7 +254,9 @@ async def test_the_delay_for_a_full_target_grows_and_starts_over(client, monkeyp
 
 async def test_a_subscription_starts_at_its_position(client):
     await client.topics.publish_many([("saved", "")] * 6)
-    raw = Subscription(client._link, TopicSubscribe("default", "saved", position=2), 10, False)
+    raw = Subscription(
+        client._connection, TopicSubscribe("default", "saved", position=2), 10, False
+    )
     for subscription in (client.topics.subscribe("saved", position=2), raw):
         async with subscription:
             assert (await anext(subscription)).sequence == 2

@@ -43,7 +43,7 @@ async def client(member: CoordinatorProcess) -> AsyncIterator[Client]:
 
 def cut(client: Client) -> None:
     """Break the connection of a client."""
-    socket = client._link._socket
+    socket = client._connection._socket
     assert socket is not None
     socket.abort(ConnectionLost("cut by the test"))
 
@@ -289,7 +289,7 @@ async def test_a_request_that_reached_no_server_is_repeated_with_the_rest_of_its
 
     monkeypatch.setattr(signals, "now", lambda: clock[0])
     monkeypatch.setattr(signals, "_RETRY_SECONDS", 1 / 64)
-    monkeypatch.setattr(client._link, "call_once", fail_after_a_second)
+    monkeypatch.setattr(client._connection, "call_once", fail_after_a_second)
     with pytest.raises(Unavailable):
         await client.topics.request("price", b"", timeout=3)
     assert timeouts == pytest.approx([3000, 1984, 984], abs=1)

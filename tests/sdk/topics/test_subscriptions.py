@@ -90,8 +90,8 @@ async def test_a_subscription_to_many_topics_survives_a_reconnect(client: Client
             for _ in range(250):
                 await anext(messages)
         assert sum(map(len, messages._messages.point.positions)) > REQUEST_BYTES_MAX
-        assert client._link._socket is not None
-        client._link._socket.abort(ConnectionLost("by a test"))
+        assert client._connection._socket is not None
+        client._connection._socket.abort(ConnectionLost("by a test"))
         await client.topics.publish("next", "x")
         assert ((await anext(messages)).topic, messages.resumes) == ("next", 1)
 
@@ -115,8 +115,8 @@ async def test_a_reconnect_reports_what_an_unread_topic_lost(
             )
             async with client.topics.subscribe(">", credit=2, **options) as messages:
                 await anext(messages)
-                assert client._link._socket is not None
-                client._link._socket.abort(ConnectionLost("by a test"))
+                assert client._connection._socket is not None
+                client._connection._socket.abort(ConnectionLost("by a test"))
                 # The synchronous calls block the loop, so the client reconnects only after them.
                 if removal == "publish":
                     topics.publish("b", "x")
@@ -156,8 +156,8 @@ async def test_a_removal_of_messages_before_since_is_no_gap(
     await poll(has_clock_passed)
     with sync.Client(member.url, namespace=client.namespace) as other:
         async with client.topics.subscribe("a", since=since) as messages:
-            assert client._link._socket is not None
-            client._link._socket.abort(ConnectionLost("by a test"))
+            assert client._connection._socket is not None
+            client._connection._socket.abort(ConnectionLost("by a test"))
             other.topics.publish("a", "new")
             assert (await anext(messages)).payload == b"new"
 

@@ -32,7 +32,7 @@ def exit_on_signal(*_: object) -> None:
 async def run_async() -> None:
     async def work(_: object) -> str:
         say("begun")
-        while not client._link.workers.is_stopping:  # noqa: ASYNC110
+        while not client._connection.workers.is_stopping:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         async with other.locks.lock("late"):
             say("finished")
@@ -68,7 +68,7 @@ async def run_async() -> None:
 def run_sync() -> None:
     def work(_: object) -> str:
         say("begun")
-        while not cast(Any, client)._inner._link.workers.is_stopping:
+        while not cast(Any, client)._inner._connection.workers.is_stopping:
             time.sleep(0.01)
         with client.locks.lock("late"):
             say("finished")
@@ -110,7 +110,7 @@ def run_uvicorn() -> None:
 
     async def work(_: object) -> None:
         say("begun")
-        while not orders.client._link.workers.is_stopping:  # noqa: ASYNC110
+        while not orders.client._connection.workers.is_stopping:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         say("finished")
 
@@ -134,7 +134,7 @@ def run_gunicorn() -> None:
 
     def work(_: object) -> None:
         say("begun")
-        while not cast(Any, client)._inner._link.workers.is_stopping:
+        while not cast(Any, client)._inner._connection.workers.is_stopping:
             time.sleep(0.01)
         say("finished")
 

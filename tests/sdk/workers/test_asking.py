@@ -81,7 +81,7 @@ def work_until_lost(client, kind, first, held):
     """Work in steps, and let the deadline pass during the third."""
     questions = QUESTIONS[kind][first:] + QUESTIONS[kind][:first]
     assert not any(is_lost(held) for is_lost in questions)
-    renewals = unwrap(client)._link.renewals.by_lease
+    renewals = unwrap(client)._connection.renewals.by_lease
     expiring = [renewals[unwrap(held).id]] if kind == "lease" else list(renewals.values())
     steps = 0
     while steps < 10 and not questions[0](held):
@@ -215,7 +215,7 @@ def run_synchronous_application(client, kind, first):
             is_blocked.set()
             in_time.put(is_done.wait(PATIENCE_SECONDS / 3))
 
-        unwrap(client)._link.own_loop.call_soon_threadsafe(block)
+        unwrap(client)._connection.own_loop.call_soon_threadsafe(block)
         is_blocked.wait()
         try:
             work_until_lost(client, kind, first, held)

@@ -152,7 +152,7 @@ async def test_a_dropped_client_is_closed_with_its_last_part(judge: Client) -> N
     services, kv = Client(judge.endpoint).services, Client(judge.endpoint).kv
     await services.discover("a")
     await kv.get("a")
-    dropped, kept = services._link, kv._link
+    dropped, kept = services._connection, kv._connection
     del services
     await until(lambda: dropped.closed, interval=0.01)
     await kv.get("a")
@@ -171,7 +171,7 @@ async def test_a_first_call_starts_no_handler(
         handled.set()
 
     await client.topics.publish("a", "x")
-    assert not client._link.workers.has_workers
+    assert not client._connection.workers.has_workers
     assert part.UNSTARTED in caplog.messages
     async with client:
         await handled.wait()
@@ -184,7 +184,7 @@ def test_a_forked_child_runs_only_handlers_that_it_starts(
     def has_workers() -> bool:
         with suppress(CoordinatorError):
             client.kv.get("a")
-        return bool(client._inner._link.workers.has_workers)
+        return bool(client._inner._connection.workers.has_workers)
 
     def work() -> None:
         assert not has_workers()

@@ -243,7 +243,7 @@ async def test_a_thread_that_overruns_keeps_its_slot(
 @pytest.mark.medium
 async def test_steps_that_never_await_let_the_loop_turn(caller: Client) -> None:
     """However many slots there are, the loop turns after every slow item."""
-    worker, order = Worker(caller._link), list[str]()
+    worker, order = Worker(caller._connection), list[str]()
 
     async def step() -> None:
         if len(order) > 40:
@@ -263,7 +263,7 @@ async def test_a_job_finishes_when_its_lifespan_ends(new_client: NewClient, call
 
     async def work() -> int:
         begun.set()
-        await until(lambda: client._link.workers.is_stopping)
+        await until(lambda: client._connection.workers.is_stopping)
         await client.kv.get("a round trip")
         return 7
 
@@ -434,7 +434,7 @@ async def test_a_closing_client_starts_only_the_jobs_of_its_handlers(
         await begun.wait()
         calls = [client.jobs.once("new", work), client.close()]
         tasks = list(map(asyncio.ensure_future, calls if moment == "before" else calls[::-1]))
-        await until(lambda: client._link.workers.is_stopping)
+        await until(lambda: client._connection.workers.is_stopping)
         with pytest.raises(AcquireTimeout, match="stopping"):
             await client.jobs.once("impatient", work, timeout=0)
         await client.kv.put("a round trip", "")
@@ -449,5 +449,5 @@ async def test_a_closing_client_starts_only_the_jobs_of_its_handlers(
 @pytest.mark.medium
 async def test_a_job_starts_after_a_stop_that_the_client_outlives(caller: Client) -> None:
     """A web application still serves requests then, and shutdown hooks run."""
-    await caller._link.workers.drain()
+    await caller._connection.workers.drain()
     assert await caller.jobs.once("job", partial(asyncio.sleep, 0, 7)) == 7

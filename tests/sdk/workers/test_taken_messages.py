@@ -258,7 +258,7 @@ async def test_a_reader_can_settle_its_messages_after_its_loop(
 
     collecting = asyncio.create_task(collect())
     await until(lambda: collected)
-    await consumer._link.workers.drain()
+    await consumer._connection.workers.drain()
     await collecting
     assert await unsettled(observer) == 0
 

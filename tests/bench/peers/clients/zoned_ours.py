@@ -47,7 +47,7 @@ class ZonedClient(AsyncExitStack):
 
     def _has_settled(self) -> bool:
         """Whether the client has a standby to which it is not moving, wherever it is."""
-        spare = self._client._link.standby
+        spare = self._client._connection.standby
         return self._client.connected and spare.endpoint is not None and not spare.holds_calls
 
     async def register(self, service: str, number: int) -> None:

@@ -1,4 +1,4 @@
-"""The client's half of the conversation with the cluster, across all its connections.
+"""The client's half of the protocol state with the cluster, across all its connections.
 
 Pure: no loop, no socket, no clock; time and randomness are passed in. The connection feeds it what
 arrives, and takes from it what is to be sent. Answers go to *sinks*: objects with ``done``,
@@ -81,7 +81,7 @@ _UNSENT = Ping()
 """Placeholder for a stream's request, which is built when it is sent."""
 
 
-class Conversation:
+class ProtocolState:
     """Tracks the calls and streams of a client: what to send, and who receives each answer.
 
     Attributes:

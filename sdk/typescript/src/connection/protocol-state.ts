@@ -46,7 +46,7 @@ export interface Request {
 }
 
 /**
- * Where a call stands. The state alone decides which of the conversation's tables hold the call.
+ * Where a call stands. The state alone decides which of the protocol state's tables hold the call.
  *
  * - `queued`: It waits to be sent, and no attempt can have been applied.
  * - `sent`: It awaits its answer on this connection.
@@ -62,7 +62,7 @@ export class Call {
   readonly order = Call.#count++;
   readonly request: Request;
   readonly deadline: number;
-  /** Only `Conversation.#enter` changes it. */
+  /** Only `ProtocolState.#enter` changes it. */
   state: State = "queued";
   /** The id of its last attempt. */
   id = 0;
@@ -113,7 +113,7 @@ export class Call {
   }
 }
 
-export class Conversation {
+export class ProtocolState {
   /** When the member was last busy with a large message or a queued request, which another member would restart. */
   busyAt = -Infinity;
   /** Whether the cluster has forgotten this client, which must greet again before its next change. */

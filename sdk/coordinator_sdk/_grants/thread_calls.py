@@ -1,7 +1,7 @@
-"""Delays the release of a grant until the steps that its holder has left in threads have ended.
+"""Delays the release of a grant until the calls that its holder has left in threads have ended.
 
-Canceling ``asyncio.to_thread`` does not stop its call. A *step* is a call that a pool's thread runs
-for an asyncio future. It belongs to the grants that its context variables list.
+Canceling ``asyncio.to_thread`` does not stop its call. A *thread call* is one that a pool's thread
+runs for an asyncio future. It belongs to the grants that its context variables list.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from ..protocol.requests import BaseRequest
     from ..sessions import Session
 
-Step = tuple[FrameType, asyncio.Future[Any]]
+ThreadCall = tuple[FrameType, asyncio.Future[Any]]
 """The frame of a pool's worker function, and the future of the call that it was running."""
 _CANCELLING: Final = (asyncio.CancelledError, TimeoutError, BaseExceptionGroup)
 _MARKS_MAX: Final = 64
@@ -41,26 +41,26 @@ _ANYIO: Final = "anyio._backends._asyncio"
 _WORKERS: Final = {EXECUTOR_CALL[1], "WorkerThread._run_job", "WorkerThread.run"}
 _FEW_THREADS: Final = 10
 _PAUSE_SECONDS: Final = 0.001
-"""How long each thread beyond `_FEW_THREADS` delays the next search for earlier steps."""
+"""How long each thread beyond `_FEW_THREADS` delays the next search for earlier calls."""
 
 _marks: ContextVar[tuple[object, ...]] = ContextVar("coordinator_grants", default=())
 _last_search: tuple[float, Set[object]] = 0.0, frozenset()
-"""Until when `earlier_steps` reuses its result, and that result."""
+"""Until when `earlier_thread_calls` reuses its result, and that result."""
 
 
 class _Mark(str):
     """A grant's mark, which lives as long as a context that was copied under the grant."""
 
 
-def begin_steps(mark: object) -> None:
-    """Attribute the steps that this task and its children start from now on to a grant or task."""
+def begin_thread_calls(mark: object) -> None:
+    """Attribute the calls that this task and its children start from now on to a grant or task."""
     if mark is not None and mark not in (marks := _marks.get()):
         _marks.set((*marks[-_MARKS_MAX:], _Mark(mark) if isinstance(mark, str) else mark))
 
 
 @contextlib.contextmanager
-def steps_under(ticket: str) -> Iterator[object]:
-    """Attribute the steps of a ``with`` to a grant that another task holds."""
+def thread_calls_under(ticket: str) -> Iterator[object]:
+    """Attribute the calls of a ``with`` to a grant that another task holds."""
     mark = _Mark(ticket)
     _marks.set((*_marks.get(), mark))
     try:
@@ -69,58 +69,63 @@ def steps_under(ticket: str) -> Iterator[object]:
         _marks.set(tuple(each for each in _marks.get() if each is not mark))
 
 
-def steps_marked(marks: Iterable[object]) -> set[Step]:
-    """Return the running steps of the blocks of `steps_under` that have yielded these marks."""
+def steps_marked(marks: Iterable[object]) -> set[ThreadCall]:
+    """Return the running calls of the blocks of `thread_calls_under` with these marks."""
     ids = set(map(id, marks))
     return {
         (frame, future)
-        for frame, future, context in _running_steps()
+        for frame, future, context in _running_thread_calls()
         if context is not None and not ids.isdisjoint(map(id, context.get(_marks, ())))
     }
 
 
-def earlier_steps() -> Set[object]:
-    """Return weak references to the futures of steps that are running already.
+def earlier_thread_calls() -> Set[object]:
+    """Return weak references to the futures of calls that are running already.
 
     With many threads, the result is reused for a while. It can then only lack some.
     """
     global _last_search
     if (moment := time.monotonic()) >= _last_search[0]:
         pause = (len(_threads()) - _FEW_THREADS) * _PAUSE_SECONDS
-        _last_search = moment + pause, {weakref.ref(future) for _, future, _ in _running_steps()}
+        _last_search = (
+            moment + pause,
+            {weakref.ref(future) for _, future, _ in _running_thread_calls()},
+        )
     return _last_search[1]
 
 
-def end_steps(
+def end_thread_calls(
     mark: str, earlier: Set[object], has_failed: bool, has_served: bool = False
-) -> set[Step]:
-    """Return the steps for which a grant's release must wait; none of them is ``earlier``.
+) -> set[ThreadCall]:
+    """Return the calls for which a grant's release must wait; none of them is ``earlier``.
 
-    These are the holder's steps that were abandoned. After a failure, they include its other steps,
-    and the abandoned steps of unknown origin if that failure may have canceled them. A grant that
-    ``has_served`` also has the steps of its requests, which carry marks of their own.
+    These are the holder's calls that were abandoned. After a failure, they include its other calls,
+    and the abandoned calls of unknown origin if that failure may have canceled them. A grant that
+    ``has_served`` also has the calls of its requests, which carry marks of their own.
     """
     copies = [weakref.ref(each) for each in _marks.get() if each == mark]
     if is_marked := bool(copies):
         _marks.set(tuple(each for each in _marks.get() if each != mark))
     may_have_cancelled = has_failed and _may_have_cancelled(sys.exception())
     if is_marked and copies[0]() is None and not (may_have_cancelled or has_served):
-        return set()  # No context has the mark any more, so no step has it.
+        return set()  # No context has the mark any more, so no call has it.
     # Another task may have acquired it for this one, as `wait_for` does before Python 3.12.
     own = [mark] if is_marked else [mark, current_task_ref()]
-    steps = set()
-    for frame, future, context in _running_steps():
+    calls = set()
+    for frame, future, context in _running_thread_calls():
         if context is not None and any(each in own for each in context.get(_marks, ())):
             if (has_failed and not future.done()) or _was_abandoned(frame, future):
-                steps.add((frame, future))
+                calls.add((frame, future))
         elif may_have_cancelled and (context is None or not is_marked) and future.cancelled():
-            steps.add((frame, future))
-    return {step for step in steps if weakref.ref(step[1]) not in earlier}
+            calls.add((frame, future))
+    return {call for call in calls if weakref.ref(call[1]) not in earlier}
 
 
-def steps_of(slot: Slot) -> set[Step]:
-    """Return the steps that a worker's item is running."""
-    return {step[:2] for step in _running_steps() if step[2] is not None and slot.owns(step[2])}
+def thread_calls_of(slot: Slot) -> set[ThreadCall]:
+    """Return the calls that a worker's item is running."""
+    return {
+        call[:2] for call in _running_thread_calls() if call[2] is not None and slot.owns(call[2])
+    }
 
 
 def _may_have_cancelled(error: BaseException | None) -> bool:
@@ -138,13 +143,13 @@ def _was_abandoned(frame: FrameType, future: asyncio.Future[Any]) -> bool:
     return future.cancelled() if is_executor else is_abandoned(future)
 
 
-def _running_steps() -> Iterator[tuple[FrameType, asyncio.Future[Any], Context | None]]:
-    """Yield each running step, and its submitter's context if that is known."""
+def _running_thread_calls() -> Iterator[tuple[FrameType, asyncio.Future[Any], Context | None]]:
+    """Yield each running call, and its submitter's context if that is known."""
     pooled = [thread.ident or 0 for thread in _threads() if _is_pooled(thread)]
     for frame in map(innermost_frames().get, pooled) if pooled else ():
         while frame is not None:
             if frame.f_code.co_qualname in _WORKERS:
-                future, context = _step_in(frame)
+                future, context = _thread_call_in(frame)
                 if isinstance(future, asyncio.Future):
                     yield frame, future, context if isinstance(context, Context) else None
             frame = frame.f_back
@@ -159,7 +164,7 @@ def _is_pooled(thread: threading.Thread) -> bool:
     return getattr(target, "__module__", "") in (EXECUTOR_CALL[0], _ANYIO)
 
 
-def _step_in(frame: FrameType) -> tuple[object, object]:
+def _thread_call_in(frame: FrameType) -> tuple[object, object]:
     """Return the future and the context of the call that a pool's worker function is running."""
     module = frame.f_globals.get("__name__")
     if module == _ANYIO:
@@ -184,16 +189,16 @@ def _step_in(frame: FrameType) -> tuple[object, object]:
     return None, None
 
 
-def is_running(steps: Collection[Step]) -> bool:
-    """Return whether any of these steps is still running."""
-    return any(_step_in(frame)[0] is future for frame, future in steps)
+def is_running(calls: Collection[ThreadCall]) -> bool:
+    """Return whether any of these calls is still running."""
+    return any(_thread_call_in(frame)[0] is future for frame, future in calls)
 
 
 class LateRelease:
     """Stands in for a grant in its session, which therefore expires if the client closes first.
 
-    It waits for steps, and for the task and the threads of a ``slot``. A program may have given up
-    on a step because it hangs. So the wait ends after the TTL or the grace period, whichever is
+    It waits for calls, and for the task and the threads of a ``slot``. A program may have given up
+    on a call because it hangs. So the wait ends after the TTL or the grace period, whichever is
     longer. Work that ``is_overdue`` is expected to hang, and gets only as long as in a partition.
     """
 
@@ -207,7 +212,7 @@ class LateRelease:
         name: str,
         session: Session,
         request: BaseRequest[Any],
-        steps: Collection[Step],
+        calls: Collection[ThreadCall],
         on_end: Callable[[], None] | None = None,
         slot: Slot | None = None,
         *,
@@ -215,22 +220,22 @@ class LateRelease:
     ) -> None:
         self._name, self._session, self._request, self._on_end = name, session, request, on_end
         self._is_overdue, self._is_sent = is_overdue, False
-        patience = max(session.ttl, session._link.workers.grace or 0)
+        patience = max(session.ttl, session._connection.workers.grace or 0)
         self._deadline = now() + (margin(session.ttl) if is_overdue else patience)
         session.attach(self)
-        self.wait_for(steps, slot)
+        self.wait_for(calls, slot)
 
-    def wait_for(self, steps: Collection[Step], slot: Slot | None) -> None:
+    def wait_for(self, calls: Collection[ThreadCall], slot: Slot | None) -> None:
         """Replace what it waits for; its deadline stays."""
-        self._steps, self._slot = steps, slot
+        self._thread_calls, self._slot = calls, slot
         self._release_if_due()
 
     def _release_if_due(self) -> None:
         if self._is_sent:
             return
-        link, slot = self._session._link, self._slot
+        connection, slot = self._session._connection, self._slot
         is_working = slot is not None and (slot.is_cut_off or not slot.is_free)
-        is_working |= is_running(self._steps)
+        is_working |= is_running(self._thread_calls)
         if now() >= self._deadline or not is_working:
             if is_working and not self._is_overdue:
                 logging.getLogger("coordinator_sdk").error(
@@ -239,10 +244,10 @@ class LateRelease:
                     self._name,
                 )
             self._is_sent = True
-            release_in_background(link, self._request, on_end=self._on_end)
+            release_in_background(connection, self._request, on_end=self._on_end)
             self._session.detach(self)
-        elif not link.closed:
-            link.own_loop.call_later(POLL_SECONDS, self._release_if_due)
+        elif not connection.closed:
+            connection.own_loop.call_later(POLL_SECONDS, self._release_if_due)
 
     @property
     def _ends_on_sigterm(self) -> bool:

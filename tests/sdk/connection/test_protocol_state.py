@@ -12,10 +12,10 @@ from msgspec import Raw
 
 from coordinator_sdk._connection.calls import NO_RETRY, PendingCall, decode_nothing
 from coordinator_sdk._connection.client_stream import ClientStream
-from coordinator_sdk._connection.conversation import (
+from coordinator_sdk._connection.framing import frame
+from coordinator_sdk._connection.protocol_state import (
     BATCH_REQUESTS_MAX,
 )
-from coordinator_sdk._connection.framing import frame
 from coordinator_sdk.elections import _LeaderStream as LeaderStream
 from coordinator_sdk.errors import (
     ClientClosed,
