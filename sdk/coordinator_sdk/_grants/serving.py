@@ -110,7 +110,7 @@ class Gate:
         self.slot = Slot(lambda _: None, None, None)
         self._instances = grant._connection.workers.instances
         self._requests: dict[Body | ThreadBody, object] = {}
-        """The running requests, with the marks of their steps."""
+        """The running requests, with the marks of their thread calls."""
         self._steps: set[ThreadCall] = set()
         """What overdue requests were running in threads when they were canceled."""
         self._on_idle: list[Callable[[], object]] = []

@@ -226,11 +226,11 @@ class MessageState:
         batch, consumer = self.batch, self.batch.consumer
         if slot is None or not consumer._ordered_by:
             return False
-        if not ((steps := thread_calls_of(slot)) or slot.threads or self.slot is not None):
+        if not ((calls := thread_calls_of(slot)) or slot.threads or self.slot is not None):
             return False
         place = consumer._namespace, consumer.group, batch.session.id, batch.token
         request = MessageSettle(*place, back=[back])
-        LateRelease(self.title, batch.session, request, steps, slot=slot, is_overdue=is_overdue)
+        LateRelease(self.title, batch.session, request, calls, slot=slot, is_overdue=is_overdue)
         batch._forget(self.number)
         return True
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.engines.shared import log_watch
-from coordinator.engines.shared.core import order
+from coordinator.engines.shared.core import sequencer
 from coordinator.node.cluster_view import LogUnusable
 from coordinator_sdk.errors import Conflict, InvalidRequest, NoLeader
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove, MemberUpdate
@@ -164,7 +164,7 @@ async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
 @pytest.mark.medium
 async def test_a_replica_that_alone_cannot_write_releases_its_clients(tmp_path: Path, monkeypatch):
     """It notices without a request of a client, and serves again once it can write."""
-    monkeypatch.setattr(order, "BEAT_MS", 100)
+    monkeypatch.setattr(sequencer, "BEAT_MS", 100)
     system = MemorySystem()
     log = CuttableLog(system)
     async with (
@@ -175,7 +175,7 @@ async def test_a_replica_that_alone_cannot_write_releases_its_clients(tmp_path: 
         log.is_read_only = True
         await until(lambda: node.serving.is_leaderless, interval=0.01)
         await put(healthy, b"key", b"2")
-        monkeypatch.setattr(order, "BEAT_MS", 10**9)
+        monkeypatch.setattr(sequencer, "BEAT_MS", 10**9)
         log.is_read_only = False
         await until(lambda: node.serving.is_serving, interval=0.01)
         await put(node, b"key", b"3")

@@ -21,7 +21,7 @@ import pytest
 from coordinator_sdk import Client, ClientClosed, NotFound, NotHeld, sync
 from coordinator_sdk._connection.process import innermost_frames
 from coordinator_sdk._grants import thread_calls
-from coordinator_sdk._grants.thread_calls import _step_in
+from coordinator_sdk._grants.thread_calls import _thread_call_in
 from coordinator_sdk.testing import running
 from coordinator_sdk.web import coordinated
 from tests.sdk.holding.candidates import Candidate
@@ -447,7 +447,7 @@ def test_only_a_busy_worker_of_an_older_anyio_runs_a_step(state: str) -> None:
     worker.idle_workers = [worker] if state == "idle" else []
     variables = {"self": worker, "item": None if state == "stopped" else (), "future": future}
     frame = Mock(f_globals={"__name__": "anyio._backends._asyncio"}, f_locals=variables)
-    assert (_step_in(frame)[0] is future) == (state == "busy")
+    assert (_thread_call_in(frame)[0] is future) == (state == "busy")
 
 
 @pytest.mark.parametrize("pool", ["to_thread", "executor", "anyio", "unawaited"])
