@@ -9,19 +9,13 @@ from coordinator_sdk.web import coordinated
 
 counters = coordinated(service="counters")
 app = FastAPI(lifespan=counters)
-owned: dict[int, tuple[asyncio.Lock, dict[bytes, int]]] = {}
-
-
-def prefix_of(part: Part) -> str:
-    """Return the prefix under which a part's counters are stored."""
-    return f"{counters.client.namespace}/counters/{part.number}/"
+owned: dict[int, tuple[asyncio.Lock, dict[str, int]]] = {}
 
 
 @counters.shards("counters", 32)
 async def own(part: Part) -> None:
-    """Load a part's counters, and serve them until the part moves."""
-    stored = await counters.client.kv.range(prefix=prefix_of(part))
-    owned[part.number] = asyncio.Lock(), {each.key: int(each.value) for each in stored.kvs}
+    """Keep a part's counters in memory, and serve them until the part moves."""
+    owned[part.number] = asyncio.Lock(), {}
     try:
         await part.serve()
     finally:
@@ -31,10 +25,14 @@ async def own(part: Part) -> None:
 @app.post("/counters/{name}")
 async def add(name: str) -> int:
     """Add 1 to a counter, and return its new value."""
-    async with counters.client.groups.part("counters", name) as part:
-        (lock, totals), key = owned[part.number], (prefix_of(part) + name).encode()
+    client = counters.client
+    key = f"{client.namespace}/counters/{name}"
+    async with client.groups.part("counters", name) as part:
+        lock, totals = owned[part.number]
         async with lock:
-            total = totals.get(key, 0) + 1
-            await counters.client.kv.put(key, str(total), guard=part)
-            totals[key] = total
+            if name not in totals and (stored := await client.kv.get(key)):
+                totals[name] = int(stored.value)
+            total = totals.get(name, 0) + 1
+            await client.kv.put(key, str(total), guard=part)
+            totals[name] = total
         return total
