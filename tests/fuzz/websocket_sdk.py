@@ -77,11 +77,11 @@ FAULTS = {
 async def parse(data: bytes) -> bool:
     """Answers reach their callers, or the connection ends with `ConnectionLost`."""
     mode, size, content = sum(data[:1]) % 3, sum(data[1:2]), data[2:]
-    connection: Any = Client(ENDPOINT.url)._new_link()
+    connection: Any = Client(ENDPOINT.url)._new_connection()
     connection.wake = lambda: None  # It would start to connect.
     answers = [asyncio.get_running_loop().create_future() for _ in PENDING]
     for id, (request, answer) in enumerate(zip(PENDING, answers, strict=True), 1):
-        connection.conversation._calls[id] = call_for(request, answer)
+        connection.protocol_state._calls[id] = call_for(request, answer)
     errors: list[Exception] = []
     transport: Any = harness.Transport()
     socket = WebSocket(ENDPOINT, connection._on_message, errors.append, lambda: None)

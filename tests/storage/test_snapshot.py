@@ -148,7 +148,7 @@ def header(**changes: Any) -> bytes:
         for name, table in {"versions": schema.versions, **schema.RECORD_TABLES}.items()
     }
     fields: dict[str, Any] = {"format": FORMAT, "schema": schema.SCHEMA_HEAD}
-    fields |= {"columns": columns, "facts": {}}
+    fields |= {"columns": columns, "metadata": {}}
     return msgspec.msgpack.encode(SnapshotHeader(**(fields | changes)))
 
 
