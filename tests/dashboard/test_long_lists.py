@@ -23,6 +23,16 @@ nightly = pytest.mark.nightly
 
 CROWD = 1010
 LAST = f"a{CROWD - 1:05}-large"
+SLOW_COUNTS = """
+const [send, now] = [WebSocket.prototype.send, performance.now.bind(performance)];
+let skippedMs = 0;
+performance.now = () => now() + skippedMs;
+WebSocket.prototype.send = function (text) {
+  if (text.includes("services.list")) skippedMs += 400;
+  send.call(this, text);
+};
+"""
+"""Makes the page measure each count of instances as slow, as it is on a busy member."""
 
 
 @pytest.fixture
@@ -70,6 +80,7 @@ def test_a_large_service_counts_all_instances_and_follows_them(
 ) -> None:
     """An instance beyond the first page is listed first, whether it fails before or after."""
     gather(server, crowds.INSTANCES)
+    tab.page.add_init_script(SLOW_COUNTS)
     with Client(server.url) as client:
         client.services.set_status("large", LAST, "maintenance")
         tab.open("services", "large")
@@ -80,6 +91,8 @@ def test_a_large_service_counts_all_instances_and_follows_them(
         client.services.set_status("large", "z", "draining")
         expect(first).to_have_attribute("data-instance", "z")
         expect(tab.fact("health")).to_contain_text(f"{CROWD - 1:,} of {CROWD + 1:,} healthy")
+        client.services.deregister("large", f"a{CROWD - 2:05}-large")
+        expect(tab.fact("health")).to_contain_text(f"{CROWD - 2:,} of {CROWD:,} healthy")
         expect(tab.fact("first-page")).to_be_visible()
 
 

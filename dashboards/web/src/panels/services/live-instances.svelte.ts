@@ -30,7 +30,6 @@ export function instancesOf(service: string): { instances: Resource<Listed>; tot
   const summary = read("services.list", () => ({ prefix: service, limit: 1 }), {
     scopes: () => [records(place.namespace, "services", "instance", service)],
     isWanted: () => !isWhole,
-    isScan: true,
   });
   const counts = $derived(summary.value?.services.find((each) => each.service === service));
   $effect.pre(() => {
