@@ -80,6 +80,14 @@ def test_subscriptions_name_the_permission_that_a_role_lacks(
         expect(tab.content.get_by_role("alert")).to_have_count(0)
 
 
+def test_events_name_the_permission_that_a_role_lacks(
+    browser: Browser, member: CoordinatorProcess
+) -> None:
+    with tab_of(browser, member.url) as tab:
+        enter(tab, "range")
+        tab.shows("Issues and events require the cluster:read permission")
+
+
 @pytest.mark.parametrize(
     ("user", "ranges", "tree"),
     [

@@ -38,6 +38,8 @@
   </ol>
 {:else if health.sinceMs}
   <Empty>No events in the last hour.</Empty>
+{:else if health.isDenied}
+  <p class="dim">Issues and events require the <code>cluster:read</code> permission.</p>
 {:else}
   <p class="dim">Loading…</p>
 {/if}
