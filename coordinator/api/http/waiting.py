@@ -98,7 +98,7 @@ class Wait(HttpStream):
             await self._wake.wait()
         size, item = self._queue.popleft()
         self._unread -= size
-        return self._decoded(item)
+        return self.decoded(item)
 
     async def undo(self, change: Struct) -> bool:
         """Make a repeatable change that takes back what the client is not going to receive.

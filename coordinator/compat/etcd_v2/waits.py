@@ -122,14 +122,15 @@ class Wait:
             if self._stream.error is not None:
                 return
             self._first = await anext(past, None)
-        async for item in self._stream.items():
+        async for queued in self._stream.queued():
+            item = self._stream.decoded(queued)
             is_cut_off = isinstance(item, StandsStill) and item.leaderless_ms
             if is_cut_off or isinstance(item, WatchCancelled):
                 return
             if isinstance(item, WatchEvents):
                 async for result in self._results(item.events):
                     yield result
-            del item  # The next one may be hours away.
+            del queued, item  # The next one may be hours away.
 
     async def _past_results(self, history: History) -> AsyncIterator[Result]:
         """Yield the events before the watch; raise `Compacted` if too many refreshes come first."""
