@@ -35,7 +35,7 @@ from coordinator_sdk.protocol.topics import TopicPublish
 from tests.support.call_counts import counted_calls
 from tests.support.member import few, running
 from tests.support.named import to_json
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 MANY = 20_000
 TRANSACTIONS = st.recursive(
@@ -82,7 +82,7 @@ def test_grpc_counts_before_it_translates() -> None:
         success=[{"request_txn": {"failure": [{}] * MANY}}]
     )
     assert refusal(translate.txn_of, request)
-    assert thread_calls_of(lambda: refusal(translate.txn_of, request)) < MANY / 100
+    assert steps_of(lambda: refusal(translate.txn_of, request)) < MANY / 100
 
 
 @pytest.mark.medium

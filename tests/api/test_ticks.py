@@ -20,7 +20,7 @@ from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from tests.domains.small_node import TestedConnection, turns
 from tests.support.copied_records import copy_records
 from tests.support.member import Running, running
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 NS, NAME, SESSION = "default", "n00000", 1
 FEW, MANY = 100, 3000
@@ -32,7 +32,7 @@ def costliest_tick(member: Running, monkeypatch: pytest.MonkeyPatch) -> int:
     monkeypatch.setattr(monitor, "CHECK_MS", 0)
     monkeypatch.setattr(monitor, "DEEP_CHECK_MS", 0)
     monkeypatch.setattr(monitor, "SAMPLE_MS", 0)
-    return max(thread_calls_of(member.node._tick) for _ in range(TICKS))
+    return max(steps_of(member.node._tick) for _ in range(TICKS))
 
 
 @pytest.mark.medium

@@ -15,7 +15,7 @@ from coordinator.wire.command import LeaseExpire, TimerFire
 from coordinator_sdk.protocol.kv import LeaseRevoke, Put, Txn
 from tests.replica.durations import HOUR_MS
 from tests.support.stepped import TICK_MS, SteppedMember
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 LAST = 10 * SLICE_MAX
 """The ID of a lease that is granted after all others."""
@@ -75,10 +75,10 @@ class Ticking:
 def test_no_step_grows_with_the_number_of_deadlines(kind: str):
     def longest_steps(slices: int) -> list[int]:
         ticking = Ticking(**{kind: slices}, is_shared=True)
-        start = thread_calls_of(partial(ticking.clock.start_leading, 0))
-        tick = max(thread_calls_of(ticking.tick) for _ in range(GRACE_MS // CHECK_MS + slices))
+        start = steps_of(partial(ticking.clock.start_leading, 0))
+        tick = max(steps_of(ticking.tick) for _ in range(GRACE_MS // CHECK_MS + slices))
         assert ticking.clock.deadline_count == slices * SLICE_MAX
-        return [start, tick, thread_calls_of(ticking.outage)]
+        return [start, tick, steps_of(ticking.outage)]
 
     for few, many in zip(longest_steps(2), longest_steps(4), strict=True):
         assert many < 1.1 * few

@@ -16,7 +16,7 @@ from coordinator_sdk.protocol.services import (
 )
 from coordinator_sdk.services._watch_stream import InstancesStream
 from coordinator_sdk.sessions import Session
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 
 async def test_opening_a_session_takes_constant_time(client: Client) -> None:
@@ -31,7 +31,7 @@ async def test_opening_a_session_takes_constant_time(client: Client) -> None:
             Session(client._connection, others + n, 60.0, now(), sessions._live_sessions)
             for n in range(others)
         ]
-        steps.append(thread_calls_of(open_and_lose))
+        steps.append(steps_of(open_and_lose))
         assert len(sessions._live_sessions) == others
         for session in opened:
             session._end("test")
@@ -52,7 +52,7 @@ def test_a_service_watch_stays_cheap_and_sorted() -> None:
 
         def deliver(item: ServiceSnapshot | ServiceChange, stream=stream) -> int:
             raw = msgspec.Raw(msgspec.msgpack.encode(item))
-            return thread_calls_of(lambda: stream.deliver(raw))
+            return steps_of(lambda: stream.deliver(raw))
 
         numbers = range(0, 2 * count, 2)
         deliver(ServiceSnapshot(1, [instance(number) for number in reversed(numbers)]))

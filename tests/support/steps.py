@@ -9,7 +9,7 @@ from types import FrameType
 from typing import Any
 
 
-def thread_calls_of(work: Callable[[], Any]) -> int:
+def steps_of(work: Callable[[], Any]) -> int:
     """Return the number of lines that a call executes, with garbage collection disabled."""
     steps = 0
 

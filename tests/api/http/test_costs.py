@@ -21,7 +21,7 @@ from coordinator_sdk.protocol.kv import Event, KeyValue, RangeResult, WatchEvent
 from coordinator_sdk.protocol.services import Instance, ServiceDiscoverResult
 from coordinator_sdk.protocol.topics import TopicMessages
 from tests.support.member import Running, running
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -53,7 +53,7 @@ async def test_python_only_looks_for_the_optional_fields_of_an_item(
 
     def steps(count: int) -> int:
         answer = kind(REVISION, [item] * count)
-        return thread_calls_of(lambda: writer.encode(answer))
+        return steps_of(lambda: writer.encode(answer))
 
     steps(1)
     assert steps(101) - steps(1) <= 100 * optional_fields

@@ -16,7 +16,7 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import embedded_cluster
 from tests.support.copied_records import copy_records
 from tests.support.monitored import NS, monitored
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 from tests.support.waiting import block_until
 
 NAME = "n00000"
@@ -38,7 +38,7 @@ async def test_a_step_costs_the_same_however_much_fails(tmp_path: Path) -> None:
             costliest = 0
             for _ in range(10):
                 await member.node.pass_time(10_000, ())
-                costliest = max(costliest, sum(thread_calls_of(scan.step) for scan in scans))
+                costliest = max(costliest, sum(steps_of(scan.step) for scan in scans))
             costs.append(costliest)
             assert scans[0].find(replica.wall_ms)
         assert costs[1] < 1.5 * costs[0], costs

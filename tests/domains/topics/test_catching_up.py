@@ -19,7 +19,7 @@ from coordinator_sdk.protocol.topics import (
 )
 from tests.domains.topics.bench import NS, Bench
 from tests.domains.topics.subscriber import NAMES, Subscriber
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 MANY = 600
 """More topics than two steps open."""
@@ -125,7 +125,7 @@ def test_the_cost_of_catching_up_is_independent_of_idle_topics(cause: str) -> No
             subscription.cancel()
             subscription = bench.subscribe("order.*", start="revision", position=revision)
         bench.outlet.set_full(False)
-        steps = thread_calls_of(bench.settle)
+        steps = steps_of(bench.settle)
         assert bench.seen(subscription)[-10:] == [(f"order.{number}", 2) for number in range(10)]
         return steps
 

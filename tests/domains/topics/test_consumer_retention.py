@@ -25,7 +25,7 @@ from coordinator_sdk.protocol.consumers import (
 )
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
 from tests.domains.fake_txn import FakeMachine, whole
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 NS, GROUP = "default", "billing"
 
@@ -273,6 +273,6 @@ def test_holding_is_free_until_the_topic_is_full(machine) -> None:
     """Groups are not looked up before a message has to be evicted."""
     machine.apply(TopicCreate(NS, "orders", Retention(0, 1000, 0)))
     publish(machine, 5)
-    before = thread_calls_of(lambda: publish(machine))
+    before = steps_of(lambda: publish(machine))
     make(machine, hold=True)
-    assert thread_calls_of(lambda: publish(machine)) == before
+    assert steps_of(lambda: publish(machine)) == before

@@ -23,7 +23,7 @@ from coordinator_sdk.protocol.topics import (
 )
 from tests.domains.fake_txn import whole
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 
 def walked_lag(bench: Bench, subscription: LiveSubscription) -> int:
@@ -688,6 +688,6 @@ def test_publish_cost_is_independent_of_other_patterns(bench, pattern: str):
         for number in range(count):
             bench.subscribe(pattern.format(f"{count}-{number}"))
         bench.settle()
-        steps.append(thread_calls_of(publish))
+        steps.append(steps_of(publish))
     assert steps[1] == steps[0]
     assert len(bench.messages(subscription)) == 4

@@ -20,7 +20,7 @@ from coordinator_sdk.protocol.topics import (
 from coordinator_sdk.topics._message_stream import MessageStream
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
 from tests.domains.topics.subscriber import saved_positions
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 Sent = tuple[str, int]
 
@@ -274,7 +274,7 @@ def test_a_start_time_is_found_without_a_full_scan(bench: Bench) -> None:
             reader.subscription.cancel()
 
         subscribe()
-        steps.append(thread_calls_of(subscribe))
+        steps.append(steps_of(subscribe))
     assert steps[1] < 2 * steps[0]
 
 

@@ -26,7 +26,7 @@ from coordinator_sdk.testing import running
 from coordinator_sdk.web import coordinated
 from tests.sdk.holding.candidates import Candidate
 from tests.sdk.holding.stepping import TTL
-from tests.support.thread_calls import thread_calls_of
+from tests.support.steps import steps_of
 from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 pytestmark = [pytest.mark.medium, pytest.mark.process]
@@ -410,11 +410,11 @@ async def test_many_threads_make_searches_rare_and_only_pools_are_read(
     monkeypatch.setattr(thread_calls, "time", Mock(monotonic=lambda: 1.0))
     monkeypatch.setattr(thread_calls, "_last_search", (0.0, frozenset()))
     await asyncio.to_thread(int)
-    few = thread_calls_of(lambda: list(thread_calls._running_thread_calls()))
+    few = steps_of(lambda: list(thread_calls._running_thread_calls()))
     for thread in threads:
         thread.start()
     try:
-        assert thread_calls_of(lambda: list(thread_calls._running_thread_calls())) <= few + 4 * len(
+        assert steps_of(lambda: list(thread_calls._running_thread_calls())) <= few + 4 * len(
             threads
         )
         frames.reset_mock()

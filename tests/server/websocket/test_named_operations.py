@@ -25,7 +25,7 @@ from coordinator_sdk.protocol.kv import CompactResult, Credit
 from coordinator_sdk.protocol.requests import answer_of
 from tests.support.member import Running, running
 from tests.support.named import to_json
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 from tools import typescript_types
 from tools.manual.websocket_page import write_websocket
 
@@ -192,7 +192,7 @@ async def test_no_number_is_too_large_for_javascript(codec: NamedCodec) -> None:
 
 async def test_a_revision_of_16_digits_costs_no_second_conversion(codec):
     def cost(revision):
-        return thread_calls_of(lambda: codec.encode_result(1, 2, CompactResult(revision)))
+        return steps_of(lambda: codec.encode_result(1, 2, CompactResult(revision)))
 
     cost(1)
     assert cost(1_800_000_000_000_000) == cost(1) < cost(10**16)

@@ -31,7 +31,7 @@ from coordinator_sdk.protocol.sessions import SessionClose
 from tests.replica import probe
 from tests.replica.probe import PROBE, Do
 from tests.support.stepped import SteppedMember, state_of
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 COUNT = 3 * LARGE
 ALL = Range(b"k/", b"k0")
@@ -160,7 +160,7 @@ def test_finishing_a_large_entry_is_as_short_as_a_slice():
     answer = begin(member, Delete(b"k/", b"k0"))
     steps = []
     while not answer.outcomes:
-        steps.append(thread_calls_of(member.replica.apply))
+        steps.append(steps_of(member.replica.apply))
     assert sum(slice_sizes) == COUNT
     assert steps[-1] < max(steps) / 10
     assert max(steps[len(steps) // 2 :]) <= max(steps[:3])

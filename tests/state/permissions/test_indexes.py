@@ -12,7 +12,7 @@ from coordinator.state.permissions.rights import RIGHTS_MAX, Rights, rights_of
 from coordinator.state.permissions.role_rules import mapped_roles, token_scope
 from coordinator.state.permissions.store import AuthStore
 from coordinator_sdk.protocol.auth import DomainPermission
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 pytestmark = pytest.mark.medium
 
@@ -93,7 +93,7 @@ def test_a_check_after_a_new_role_costs_the_same_with_many_rules_and_permissions
         rights(store, "0")
         store.role_add("new")
         store.role_add_rule("new", "default", "0")
-        return thread_calls_of(lambda: rights(store, "0").may(READ, "default", "other"))
+        return steps_of(lambda: rights(store, "0").may(READ, "default", "other"))
 
     assert cost(300) == cost(3)
 

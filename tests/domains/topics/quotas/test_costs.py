@@ -11,7 +11,7 @@ from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.topics import Retention, TopicCreate
 from tests.domains.topics.billing import GROUP, NS
 from tests.domains.topics.quotas.shop import Shop
-from tests.support.steps import thread_calls_of
+from tests.support.steps import steps_of
 
 QUOTA = 16 << 20
 SIZES = [
@@ -47,8 +47,8 @@ def costs(quota, topics, groups):
     shop.fill(50, "clicks", 100_000)
     shop.fill(1000, "readings.0", 100_000)
     refuse(shop, "clicks", NoSpace)
-    found = {"refusal before the survey": thread_calls_of(partial(refuse, shop, "clicks", NoSpace))}
-    found["publish that makes room"] = thread_calls_of(partial(shop.publish, "logs", 100_000))
+    found = {"refusal before the survey": steps_of(partial(refuse, shop, "clicks", NoSpace))}
+    found["publish that makes room"] = steps_of(partial(shop.publish, "logs", 100_000))
     shop.lead()
     shop.fill(1000, "readings.0", 100_000)  # The leader's cuts may have made room for more.
     with suppress(TopicFull):
@@ -57,13 +57,13 @@ def costs(quota, topics, groups):
     shop.fill(2, "mail")
     taken = shop.take(limit=1)
     return found | {
-        "publish": thread_calls_of(partial(shop.publish, "logs")),
-        "publish for a group": thread_calls_of(partial(shop.publish, "mail")),
-        "refusal for a pattern": thread_calls_of(partial(refuse, shop, "readings.new", NoSpace)),
-        "refusal for many groups": thread_calls_of(partial(refuse, shop, "clicks", NoSpace)),
-        "full topic": thread_calls_of(partial(refuse, shop, "full", TopicFull)),
-        "acknowledgment": thread_calls_of(partial(shop.settle, taken, done=[0])),
-        "forwarding": thread_calls_of(partial(shop.forward, GROUP, "readings.1")),
+        "publish": steps_of(partial(shop.publish, "logs")),
+        "publish for a group": steps_of(partial(shop.publish, "mail")),
+        "refusal for a pattern": steps_of(partial(refuse, shop, "readings.new", NoSpace)),
+        "refusal for many groups": steps_of(partial(refuse, shop, "clicks", NoSpace)),
+        "full topic": steps_of(partial(refuse, shop, "full", TopicFull)),
+        "acknowledgment": steps_of(partial(shop.settle, taken, done=[0])),
+        "forwarding": steps_of(partial(shop.forward, GROUP, "readings.1")),
     }
 
 
@@ -82,5 +82,5 @@ def test_a_full_topic_stops_at_the_first_group_that_holds_its_oldest_message():
         for number in range(groups):
             shop.apply(ConsumerGroupSet(NS, f"stopped-{number}", "orders.a"))
         shop.fill(4)
-        found.append(thread_calls_of(partial(refuse, shop, "orders.a", TopicFull)))
+        found.append(steps_of(partial(refuse, shop, "orders.a", TopicFull)))
     assert found[1] < 1.5 * found[0]
