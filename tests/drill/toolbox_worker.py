@@ -39,19 +39,19 @@ HUNG_SECONDS = 60.0
 
 async def run_once(client: Client, run: ScheduledRun) -> None:
     """Write down the planned time, whoever else has."""
-    await client.kv.put(delayed_key(run), str(run.token), guard=run)
+    await client.kv.put(planned_key(run), str(run.token), guard=run)
     await asyncio.sleep(random.random() * WORK_SECONDS)
 
 
 async def run_surely(client: Client, run: ScheduledRun) -> None:
     """Write down the planned time unless a try before this one has, then go on for a while."""
     await asyncio.sleep(random.random() * WORK_SECONDS)
-    key = delayed_key(run)
+    key = planned_key(run)
     await client.kv.txn([ops.version(key) == 0], [ops.put(key, str(run.token))], guard=run)
     await asyncio.sleep(random.random() * WORK_SECONDS)
 
 
-def delayed_key(run: ScheduledRun) -> str:
+def planned_key(run: ScheduledRun) -> str:
     """Give the key of a planned time."""
     return f"toolbox/{run.name}/{round(run.planned.timestamp() * 1000)}"
 

@@ -36,14 +36,14 @@ class OneMember(SteppedMember):
     """A member on its own, with the duties of a leader."""
 
     def __init__(self) -> None:
-        self._duty_kinds: list[Callable[[Any], Any]] = []
+        self._task_kinds: list[Callable[[Any], Any]] = []
         self.elapsed_ms = 0
         super().__init__()
 
     def start(self, *, campaigns: bool = True) -> None:
         """Start, with the duties of a leader that has just been elected."""
         super().start(campaigns=campaigns)
-        self._duties = [kind(self) for kind in self._duty_kinds]
+        self._leader_tasks = [kind(self) for kind in self._task_kinds]
 
     @property
     def term(self) -> int:
@@ -55,14 +55,14 @@ class OneMember(SteppedMember):
 
     def add_duty(self, kind: Callable[[Any], Any]) -> None:
         """Run a domain's leader task whenever time has passed."""
-        self._duty_kinds.append(kind)
-        self._duties.append(kind(self))
+        self._task_kinds.append(kind)
+        self._leader_tasks.append(kind(self))
 
     def advance(self, ms: int, *, settles: bool = True) -> None:
         """Let time pass."""
         super().advance(ms, settles=settles)
         self.elapsed_ms += ms
-        for leader_task in self._duties:
+        for leader_task in self._leader_tasks:
             leader_task.tick()
             self.settle()
 

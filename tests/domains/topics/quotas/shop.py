@@ -63,12 +63,12 @@ class Shop(Billing):
                 self.lead()
 
     def lead(self) -> None:
-        """Do the leader's leader task."""
+        """Run the leader task."""
         for _ in self.leading():
             pass
 
     def leading(self) -> Iterator[None]:
-        """Do the leader's leader task in steps."""
+        """Run the leader task in steps."""
         notes, self.state.notes = self.state.notes, {}
         if self.format < features.SHARED_QUOTAS:
             return
