@@ -168,7 +168,7 @@ async def test_a_request_is_handled_at_most_once(seed: int):
         for number in list(exchange.requests._open):  # What became of them was lost on its way.
             exchange.requests._time_out(number)
     for payload, (caller, id) in asked.items():
-        assert [place[1] for place in caller.sequencer] == [id], "each has one outcome"
+        assert [place[1] for place in caller.order] == [id], "each has one outcome"
         failure = caller.failures.get(id)
         outcomes[type(failure).__name__] += 1
         assert len(handled[payload]) <= 1
