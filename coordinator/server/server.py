@@ -157,7 +157,8 @@ class Server(uvicorn.Server):
             make = partial(
                 HttpProtocol, self._serving, self.config, self.server_state, is_for_probes
             )
-            self.servers.append(cast("asyncio.Server", self._listen(make, listener, credentials)))
+            reloaded = None if credentials is None else self._credentials
+            self.servers.append(cast("asyncio.Server", self._listen(make, listener, reloaded)))
 
     def _listen(
         self,
