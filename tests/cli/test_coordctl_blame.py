@@ -102,4 +102,4 @@ def test_an_unknown_kind_is_rejected(ctl: Ctl) -> None:
     """The first of two arguments must be a kind; the error lists the kinds."""
     refused = ctl.run("blame", "bolt", "x")
     assert refused.returncode == 128
-    assert "lock, semaphore, service" in refused.stderr
+    assert "service, lock, election" in refused.stderr

@@ -69,7 +69,11 @@ def _described(name: str, member: Any) -> Iterator[tuple[str, tuple[dict[str, An
                 yield from _described(f"{name}.{own}", method)
             else:  # a property, a field or a constant
                 yield f"{name}.{own}", ({}, [])
-        member = None if member.__name__ in MADE_BY_THE_SDK else member.__init__
+        # A program cannot call a constructor that needs the client's internal connection.
+        is_internal = (
+            "ClusterConnection" in getattr(member.__init__, "__annotations__", {}).values()
+        )
+        member = None if is_internal or member.__name__ in MADE_BY_THE_SDK else member.__init__
     else:
         yield name, ({}, [])
     if inspect.isfunction(member):

@@ -33,7 +33,7 @@ async def write(node, first: int = 0) -> None:
 @pytest.fixture
 def small_window(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let logs be trimmed after a few batches."""
-    for module in ("ports", "order", "validation"):
+    for module in ("ports", "sequencer", "validation"):
         path = f"coordinator.engines.shared.core.{module}.WINDOW"
         monkeypatch.setattr(path, 8, raising=False)
 

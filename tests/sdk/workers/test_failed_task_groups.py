@@ -31,7 +31,7 @@ Work = Callable[[], Awaitable[None]]
 
 def with_client(scene: Callable[[Client], Awaitable[None]]) -> None:
     async def connect(member: RealMember) -> None:
-        duties = [api.duty for api in apis() if api.domain.name == "schedules"]
+        duties = [api.leader_task for api in apis() if api.domain.name == "schedules"]
         member.node.on_tick += [duty(member.node) for duty in duties if duty is not None]
         async with Client(URL) as client:
             await scene(client)

@@ -42,7 +42,7 @@ AHEAD_MS: Final = 2000
 """A delay that began more than this far in the future was measured by a wrong clock."""
 
 
-class DelayedMessagesPublish(Struct, array_like=True, tag="topics.publish_delayed"):
+class DelayedMessagesPublish(Struct, array_like=True, tag="topics.publish_planned"):
     """Proposed by the leader: publish the next messages that are due by ``until_ms``.
 
     Attributes:
