@@ -81,11 +81,14 @@ def test_subscriptions_name_the_permission_that_a_role_lacks(
 
 
 def test_events_name_the_permission_that_a_role_lacks(
-    browser: Browser, member: CoordinatorProcess
+    browser: Browser, member: CoordinatorProcess, request: pytest.FixtureRequest
 ) -> None:
+    """Without a quorum, a member cannot be sure that the role lacks it."""
+    has_quorum = request.node.callspec.params["member"] == "quorum"
+    reason = "require the cluster:read permission" if has_quorum else "cannot be loaded"
     with tab_of(browser, member.url) as tab:
         enter(tab, "range")
-        tab.shows("Issues and events require the cluster:read permission")
+        tab.shows(f"Issues and events {reason}")
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,8 @@
   <Empty>No events in the last hour.</Empty>
 {:else if health.isDenied}
   <p class="dim">Issues and events require the <code>cluster:read</code> permission.</p>
+{:else if health.hasFailed}
+  <p class="dim">Issues and events cannot be loaded at the moment.</p>
 {:else}
   <p class="dim">Loading…</p>
 {/if}
