@@ -54,9 +54,7 @@ async def test_what_an_earlier_release_stored_is_counted(tmp_path: Path) -> None
         cluster.start(START_SECONDS)
         async with Client(other.url, namespace="shop") as client:
             await client.quotas.set(prefix="shop/", namespace="shop")
-            await client.quotas.set(max_bytes=1)
-            with pytest.raises(NoSpace):
-                await client.kv.put("shop/more", "x")
+            await client.quotas.set(max_bytes=100 << 20)
             usage = await client.quotas.usage()
             objects = {each.kind: each.objects for each in usage.kinds}
             # An instance with a session is overhead.
@@ -66,6 +64,10 @@ async def test_what_an_earlier_release_stored_is_counted(tmp_path: Path) -> None
             async with Client(one.url) as upgraded:
                 assert await upgraded.quotas.usage("shop") == usage
                 await upgraded.cluster.snapshot(tmp_path / "backup.db")
+            # This comes last, because the leader trims default topics to fit a full quota.
+            await client.quotas.set(max_bytes=1)
+            with pytest.raises(NoSpace):
+                await client.kv.put("shop/more", "x")
     store = await StateStore.open(tmp_path / "backup.db")
     try:
         machine = await load_machine(DOMAINS, store)
