@@ -23,6 +23,9 @@ TRIES_MAX: Final = 5
 """The maximum number of instances to try for one request."""
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 """Methods that change nothing, so that a request may be repeated."""
+KEEP_ALIVE_SECONDS: Final = 4.0
+"""How long an idle connection is reused. uvicorn, hypercorn and Node close one after 5 s, and a
+request that is sent at that moment fails."""
 PICK_AGAIN_SECONDS: Final = 0.01
 """The pause while a picker finds out why the last instances left, or waits for an owner."""
 SAME_OWNER_SECONDS_MAX: Final = 1.0

@@ -7,6 +7,7 @@ redirects and authentication therefore belong to the service, whichever instance
 from __future__ import annotations
 
 import contextlib
+import math
 import ssl
 import time
 import weakref
@@ -21,13 +22,20 @@ except ModuleNotFoundError as error:
 
 import urllib3
 from requests.adapters import BaseAdapter, HTTPAdapter
-from urllib3.connection import HTTPSConnection
+from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, MaxRetryError, NewConnectionError, ProtocolError
 
 from .._base.targets import TO, target_of
 from .._connection.clock import now
 from ..errors import NoInstance
-from .attempts import PICK_AGAIN_SECONDS, Attempts, Failure, explain_host, is_service_name
+from .attempts import (
+    KEEP_ALIVE_SECONDS,
+    PICK_AGAIN_SECONDS,
+    Attempts,
+    Failure,
+    explain_host,
+    is_service_name,
+)
 from .followed import SyncFollowedServices
 from .loans import LookupTimeouts, Selection
 
@@ -56,7 +64,22 @@ class SSLError(NowhereToConnect, requests.exceptions.SSLError, code=""):
     """No instance is left to try, and the TLS handshake with the last one failed."""
 
 
-class _TlsConnection(HTTPSConnection):
+class _Connection(HTTPConnection):
+    """Expires when it is idle; urllib3 itself reuses a connection until the server closes it."""
+
+    _expires_at = math.inf
+
+    def getresponse(self) -> urllib3.HTTPResponse:  # type: ignore[override]
+        response = super().getresponse()
+        self._expires_at = now() + KEEP_ALIVE_SECONDS
+        return response
+
+    @property
+    def is_connected(self) -> bool:
+        return now() < self._expires_at and super().is_connected
+
+
+class _TlsConnection(_Connection, HTTPSConnection):
     """Reports a failed handshake as a failure to connect, since no request has been sent yet."""
 
     def connect(self) -> None:
@@ -66,6 +89,10 @@ class _TlsConnection(HTTPSConnection):
             raise ConnectTimeoutError(self, "the TLS handshake timed out") from error
         except (OSError, ValueError) as error:  # A name mismatch is a `ValueError`.
             raise NewConnectionError(self, f"the TLS handshake failed: {error}") from error
+
+
+class _Pool(urllib3.HTTPConnectionPool):
+    ConnectionCls = _Connection
 
 
 class _TlsPool(urllib3.HTTPSConnectionPool):
@@ -93,8 +120,7 @@ class _InstanceAdapter(HTTPAdapter):
 
     def init_poolmanager(self, *args: Any, **options: Any) -> None:
         super().init_poolmanager(*args, **options)
-        pools = self.poolmanager.pool_classes_by_scheme
-        self.poolmanager.pool_classes_by_scheme = {**pools, "https": _TlsPool}
+        self.poolmanager.pool_classes_by_scheme = {"http": _Pool, "https": _TlsPool}
         self._used_at: weakref.WeakKeyDictionary[object, float] = weakref.WeakKeyDictionary()
 
     def get_connection_with_tls_context(self, *args: Any, **options: Any) -> Any:
