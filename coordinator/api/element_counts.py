@@ -62,7 +62,8 @@ def check_counts(kind: type[Struct], plain: Any, ops_max: int, at: str = "") -> 
         _check_txn(plain, ops_max, at)
         return
     for name, info in counted_fields(kind):
-        value = plain.get(name)
+        if not (value := plain.get(name)):
+            continue
         if isinstance(info, inspect.StructType):
             check_counts(info.cls, value, ops_max, f"{at}{name}.")
         elif isinstance(info, inspect.DictType) and isinstance(value, dict):

@@ -31,9 +31,10 @@ if TYPE_CHECKING:
 
     from coordinator.node.node import Node
 
-M_MMAP_THRESHOLD = -3
-"""The ``mallopt`` parameter of that name in glibc's ``malloc.h``."""
+M_TOP_PAD, M_MMAP_THRESHOLD = -2, -3
+"""The ``mallopt`` parameters of these names in glibc's ``malloc.h``."""
 LARGE_BLOCK_BYTES = 131_072
+SPARE_HEAP_BYTES = 4 << 20
 _BEGAN = time.monotonic()
 logger = logging.getLogger("coordinator")
 PROGRAM = "coordinator"
@@ -406,10 +407,15 @@ def _tune_allocator() -> None:
     By default glibc raises its mmap threshold when large blocks are freed. Partial requests from
     clients would then leave it holding many times the memory that is in use.
 
+    A new mapping costs a page fault for every 4 KiB, which is more than copying them. So the heap
+    keeps some spare room, in which glibc places the short-lived copies of a large message instead.
+
     Small freed blocks are still kept for reuse, so memory usage can stay high after a peak.
     """
     with contextlib.suppress(OSError, AttributeError):
-        ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
+        mallopt = ctypes.CDLL(None).mallopt
+        mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
+        mallopt(M_TOP_PAD, SPARE_HEAP_BYTES)
 
 
 def _announce(config: Config, node: Node) -> None:

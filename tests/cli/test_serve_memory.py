@@ -1,5 +1,6 @@
-"""A starting member checks its memory limit, and collects garbage while it waits."""
+"""A member checks its memory limit, collects garbage while it starts, and reuses its heap."""
 
+import platform
 import subprocess
 import sys
 from pathlib import Path
@@ -73,3 +74,22 @@ def test_startup_checks_the_limit_and_collects_garbage() -> None:
     """Failed connection attempts leave cycles, which must not accumulate until startup ends."""
     printed = subprocess.check_output([sys.executable, "-c", STARTUP], text=True, timeout=60)
     assert printed.split() == ["1234567", "True"]
+
+
+@pytest.mark.medium
+@pytest.mark.process
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs the allocator of glibc")
+async def test_large_answers_reuse_the_same_pages(server, client) -> None:
+    """Every copy of this answer would otherwise cause 128 page faults."""
+
+    def page_faults() -> int:
+        status = Path(f"/proc/{server.pid}/task/{server.pid}/stat").read_text()
+        return int(status.rpartition(")")[2].split()[7])
+
+    await client.kv.put("large", bytes(512 << 10))
+    faults = []
+    for _ in range(20):
+        before = page_faults()
+        await client.kv.get("large")
+        faults.append(page_faults() - before)
+    assert sorted(faults)[10] < 32
