@@ -1,8 +1,8 @@
 """Contains unexpected exceptions, so that only storage and consensus can stop a member.
 
-Everything else that runs in the background (duties, tallies, probes, feeds, listeners) reports its
-exceptions here and goes on with the next record. Each failure is logged once and then only counted;
-the monitor turns the counts into findings for ``coordctl doctor`` and the dashboard.
+Everything else that runs in the background (leader tasks, tallies, probes, feeds, listeners)
+reports its exceptions here and goes on with the next record. Each failure is logged once and then
+only counted; the monitor turns the counts into findings for ``coordctl doctor`` and the dashboard.
 """
 
 from __future__ import annotations

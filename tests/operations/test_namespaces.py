@@ -210,7 +210,7 @@ async def test_live_programs_learn_of_a_removal(cluster: Guarded, root: Client) 
 async def test_every_read_works_during_a_removal(
     cluster: Guarded, root: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whichever record went last, no query, metric or duty fails on the rest."""
+    """Whichever record went last, no query, metric or leader task fails on the rest."""
     await fill(root, "shop")
     queries: list[Any] = [SessionList(), WaitList("shop"), NameSearch("x", "shop")]
     for kind, operation in (item for api in apis() for item in api.operations.items()):

@@ -33,7 +33,7 @@ from tests.support.waiting import until
 
 
 class OneMember(SteppedMember):
-    """A member on its own, with the duties of a leader."""
+    """A member on its own, with its leader tasks."""
 
     def __init__(self) -> None:
         self._task_kinds: list[Callable[[Any], Any]] = []
@@ -41,7 +41,7 @@ class OneMember(SteppedMember):
         super().__init__()
 
     def start(self, *, campaigns: bool = True) -> None:
-        """Start, with the duties of a leader that has just been elected."""
+        """Start, with the leader tasks of a member that has just been elected."""
         super().start(campaigns=campaigns)
         self._leader_tasks = [kind(self) for kind in self._task_kinds]
 
@@ -182,7 +182,7 @@ class ThreeMembers:
         """Do nothing: the members have agreed on the newest format."""
 
     def add_duty(self, kind: Callable[[Any], Any]) -> None:
-        """Do nothing: whole members run the duties of all domains."""
+        """Do nothing: whole members run the leader tasks of all domains."""
 
     def advance(self, ms: int) -> None:
         """Let time pass."""

@@ -35,7 +35,7 @@ from tests.support.waiting import PATIENCE_SECONDS
 
 
 def counters(rows: list[VersionRow]) -> bytes:
-    """Return the keyspace's fact for a database with these rows."""
+    """Return the keyspace's metadata for a database with these rows."""
     loader = Loader()
     loader.rows(rows)
     keyspace = drain(loader.finish_steps(KeyspaceMeta(rows[-1][0]), verify=False))

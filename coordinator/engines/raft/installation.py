@@ -8,8 +8,8 @@ The steps are ordered so that the member can restart after a crash at any of the
    on the old state is obsolete, and a restart would do what `commit` does.
 3. `commit` replaces the state database, then switches replica, persistence, watches and all
    registered callbacks to the new machine in a single step.
-4. The node calls `Order.persisted` for the append. Only now may the core continue and acknowledge
-   the snapshot to the leader.
+4. The node calls `Sequencer.persisted` for the append. Only now may the core continue and
+   acknowledge the snapshot to the leader.
 
 A snapshot that the member requested to rebuild a wrong state bypasses the core. The log keeps all
 its entries and records nothing, and the database is replaced as soon as the log is committed and

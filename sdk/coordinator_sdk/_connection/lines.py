@@ -1,4 +1,4 @@
-"""The sockets that do not carry the protocol state: those that are still opening, and the standby.
+"""The sockets that bypass the protocol state: those that are still opening, and the standby.
 
 A handshake is the costliest thing that a client asks of a member. So it belongs to the client, and
 not to the attempt that began it: whoever needs that member next continues on the same *line*.

@@ -1,4 +1,4 @@
-"""The client's half of the protocol state with the cluster, across all its connections.
+"""The client's side of the protocol, whose state lasts across all its connections.
 
 Pure: no loop, no socket, no clock; time and randomness are passed in. The connection feeds it what
 arrives, and takes from it what is to be sent. Answers go to *sinks*: objects with ``done``,

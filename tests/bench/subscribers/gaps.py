@@ -46,7 +46,7 @@ class Gaps(list[Gap]):
 
 
 class TimedProtocolState(ProtocolState):
-    """The conversation of an SDK client with one subscription, which records its gaps."""
+    """The protocol state of an SDK client with one subscription, which records its gaps."""
 
     link: Any
     gaps: Gaps

@@ -114,7 +114,7 @@ class RealMember:
         self.node.untrusted_turns = UntrustedTurns(lambda: 0.0)
         domains = [api for api in apis() if api.domain.name in served]
         self.serving: Serving = build_app(self.node, domains).state.serving
-        # Monitoring and the duties of other domains would take a quarter of a run's time.
+        # Monitoring and other domains' leader tasks would take a quarter of a run's time.
         self.node.on_tick[:] = [self.serving.reauthorizer.tick]
         self.transports: list[Transport] = []
         self.unreachable_from: list[object] = []
