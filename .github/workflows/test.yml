@@ -56,4 +56,4 @@ jobs:
       - run: >-
           python -m pytest --confcutdir tests/sdk -m "not slow and not process"
           tests/sdk/test_arguments.py tests/sdk/test_codec.py tests/sdk/test_copy.py
-          tests/sdk/connection/test_conversation.py tests/sdk/connection/test_renewal.py
+          tests/sdk/connection/test_protocol_state.py tests/sdk/connection/test_renewal.py

@@ -78,8 +78,8 @@ class SmallNode:
             relay=Relay(None),  # type: ignore[arg-type]
             commit_times=None,
         )
-        standing = SimpleNamespace(lead=0)
-        self.replica: Any = SimpleNamespace(wall_ms=self.clock_ms, standing=standing)
+        status = SimpleNamespace(lead=0)
+        self.replica: Any = SimpleNamespace(wall_ms=self.clock_ms, status=status)
         self.turns = Turns()
         self.untrusted_turns = UntrustedTurns(lambda: 0.0)
         self.traffic = Traffic()

@@ -56,6 +56,13 @@ def test_jobs_name_only_paths_that_exist(jobs):
     assert [path for job in jobs for path in job.paths if not (ROOT / path).exists()] == []
 
 
+def test_workflows_name_only_tests_that_exist():
+    texts = [file.read_text() for file in (ROOT / ".github/workflows").iterdir()]
+    paths = re.findall(r"\btests/[\w/.]+", "\n".join(texts))
+    assert paths
+    assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
 def test_a_nightly_test_needs_a_job_that_names_its_path(jobs):
     for folder, is_named in (("leaks", True), ("leaks_too", False), ("sdk", False)):
         case = Case(f"tests/{folder}/test_it.py::test_it", ["slow", "nightly", "deferred"], [])

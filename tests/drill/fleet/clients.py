@@ -29,6 +29,11 @@ ATTEMPTS = 20
 RETRY_SECONDS = 1.0
 
 
+def _connection_of(client: Any) -> Any:
+    """Return a client's connection, which has another name in the SDK of the drill's baseline."""
+    return client._connection if hasattr(client, "_connection") else client._link
+
+
 @dataclass(slots=True)
 class Program:
     """One client, and what it holds."""
@@ -59,10 +64,10 @@ class SdkShare(Share):
         self.programs: dict[int, Program] = {}
         self._urls, self._light = urls, light
         self._tls, self._password = TLS(ca=ca), Password(user_of(index), password)
-        link = Client(*urls, tls=self._tls)._connection
+        connection = _connection_of(Client(*urls, tls=self._tls))
         # The drill also runs the SDK of 0.7 and earlier, where the attribute has another name.
-        self._tls_attribute = "trust" if hasattr(link, "trust") else "tls_contexts"
-        self._tls_contexts = getattr(link, self._tls_attribute)
+        self._tls_attribute = "trust" if hasattr(connection, "trust") else "tls_contexts"
+        self._tls_contexts = getattr(connection, self._tls_attribute)
         self._services = COPIED_SERVICES
         self._marked: dict[Session, float] = {}
 
@@ -97,7 +102,7 @@ class SdkShare(Share):
     async def _connect(self) -> Client:
         client = Client(*self._urls, tls=self._tls, auth=self._password, on_event=self._count)
         if self._light:
-            setattr(client._connection, self._tls_attribute, self._tls_contexts)
+            setattr(_connection_of(client), self._tls_attribute, self._tls_contexts)
         return await client.connect()
 
     async def _count(self, event: Any) -> None:
@@ -110,7 +115,7 @@ class SdkShare(Share):
         client = program.client
         session = await client.sessions.shared(DEFAULT_TTL)
         body = ServiceRegister(client.namespace, service, session.id, "", "10.0.0.1", 80)
-        await client._connection.call(body)
+        await _connection_of(client).call(body)
         program.session = session
 
     async def _keep_registered(self, program: Program, service: str) -> None:
@@ -127,7 +132,7 @@ class SdkShare(Share):
     async def spread_polls(self) -> None:
         """Give each client's polls their own phase, which separate programs have anyway."""
         for program in self.programs.values():
-            for poller in program.client._connection.heartbeat.pollers:
+            for poller in _connection_of(program.client).heartbeat.pollers:
                 vars(poller)["_phase"] = random.random()
 
     async def mark(self) -> None:
@@ -145,7 +150,7 @@ class SdkShare(Share):
                 continue
             counts["connected"] += 1
             counts[client.endpoint] += 1
-            standby = getattr(client._connection, "standby", None)
+            standby = getattr(_connection_of(client), "standby", None)
             counts["standbys"] += standby is not None and standby.endpoint is not None
             if session is not None:
                 counts["renewed"] += session._renewal.deadline > self._marked.get(session, 0.0)
