@@ -10,7 +10,8 @@ from typing import Any
 import httpx
 import pytest
 import requests
-from fastapi import Response
+from fastapi import Request, Response
+from starlette.exceptions import HTTPException
 
 from coordinator_sdk import (
     Instance,
@@ -121,6 +122,21 @@ async def test_a_misdirected_call_is_processed_once_by_the_next_owner(
     owner = await world.owner(1)
     assert (await call).json() == owner.port
     assert (former.processed, owner.processed) == ([], [b"once"])
+
+
+async def test_a_handler_for_http_exception_can_pass_a_refusal_on(world: World) -> None:
+    former, refused = await pretend_to_own(world), asyncio.Event()
+
+    @former.app.exception_handler(HTTPException)
+    async def send_error(_: Request, error: HTTPException) -> Response:
+        refused.set()
+        return Response(error.detail, error.status_code, error.headers)
+
+    http = await world.http()
+    call = asyncio.ensure_future(http.post("/keys/k", headers=to_owner(world.name, "k")))
+    await until(refused.is_set)
+    owner = await world.owner(1)
+    assert (await call).json() == owner.port
 
 
 async def test_a_streamed_body_is_not_sent_twice(world: World, post: Post) -> None:
