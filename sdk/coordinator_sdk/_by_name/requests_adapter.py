@@ -99,6 +99,10 @@ class _TlsPool(urllib3.HTTPSConnectionPool):
     ConnectionCls = _TlsConnection
 
 
+# urllib3 puts these names into its errors, which people search for in their logs.
+_Connection.__name__, _Pool.__name__ = "HTTPConnection", "HTTPConnectionPool"
+
+
 class _InstanceRequest(requests.PreparedRequest):
     """A request for a service, with the address of the instance that gets it."""
 

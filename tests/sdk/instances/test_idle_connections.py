@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import httpx
 import pytest
+import requests
 
 from coordinator_sdk import Client, Picker, sync
 from coordinator_sdk._by_name import pools, requests_adapter
@@ -59,3 +60,14 @@ async def test_an_asynchronous_caller_replaces_an_idle_connection(site, clock):
                 clock.seconds += pause
                 assert (await http.post(site.url)).text == "a"
                 assert len(site.server.connections) == connections
+
+
+@pytest.mark.parametrize("site", ["http"], indirect=True)
+def test_errors_name_the_pool_as_urllib3_does(site):
+    site.server.behavior = "hang"
+    with sync.Client("http://127.0.0.1:1", connect_timeout=0) as client:
+        caller = LIBRARIES["requests"](client)
+        lend(caller.router, "web", site.picker)
+        with contextlib.closing(caller.session):
+            with pytest.raises(requests.ReadTimeout, match=r"^HTTPConnectionPool\(host="):
+                caller.request("POST", site.url, timeout=(20, 0.05))
