@@ -239,7 +239,10 @@ def _refusal(target: Target) -> Misdirected:
     """Build the error of a route; Starlette and FastAPI send it without being told how."""
     starlette = sys.modules.get("starlette.exceptions")
     kind = Misdirected if starlette is None else _also(starlette.HTTPException)
-    error = kind(f"this process is not {target}, or does not serve it yet")
+    error = kind(
+        f"this process is not {target}, or does not serve it yet; an addressed call is sent again "
+        f"if the application's error handler keeps the status and the header {MISDIRECTED}"
+    )
     error.headers = {MISDIRECTED: header_of(target)}
     return error
 

@@ -139,6 +139,19 @@ async def test_a_handler_for_http_exception_can_pass_a_refusal_on(world: World) 
     assert (await call).json() == owner.port
 
 
+async def test_a_refusal_that_has_lost_its_header_names_the_cause(world: World, post: Post) -> None:
+    former = await pretend_to_own(world)
+
+    @former.app.exception_handler(HTTPException)
+    async def send_error(_: Request, error: HTTPException) -> Response:
+        return Response(error.detail, error.status_code)
+
+    response = await post("/keys/k", to_owner(world.name, "k"))
+    assert response.status_code == 421
+    assert "Coordinator-Misdirected" in response.text
+    assert former.processed == []
+
+
 async def test_a_streamed_body_is_not_sent_twice(world: World, post: Post) -> None:
     await pretend_to_own(world)
     with pytest.raises(NoInstance, match="streamed body"):
