@@ -37,7 +37,7 @@ class Scene:
     Attributes:
         server: The member.
         folder: A folder for the test's files.
-        refusals: The messages of the member's `PermissionDenied` errors.
+        refusals: The messages of the member's `PermissionDenied` errors, as the SDKs get them.
     """
 
     server: Guarded
@@ -114,7 +114,7 @@ async def scene_with(folder: Path, permissions: Sequence[str]) -> AsyncIterator[
 
     def record(connection: Connection, id: int, error: CoordinatorError) -> None:
         if isinstance(error, PermissionDenied):
-            refusals.append(error.message)
+            refusals.append(error.message.removeprefix("etcdserver: "))
         fail(connection, id, error)
 
     with mock.patch.object(Connection, "fail", record):
