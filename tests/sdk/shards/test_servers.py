@@ -161,6 +161,11 @@ async def test_an_owner_that_calls_could_not_reach_is_refused(
     await until(lambda: message in (tmp_path / "log").read_text(), interval=0.1)
 
 
+def test_hypercorn_ends_instead_of_replacing_refused_workers(start: Start, tmp_path: Path) -> None:
+    start("hypercorn {app} -b 127.0.0.1:{port} --workers 2").wait()
+    assert "serve() needs one process for each instance" in (tmp_path / "log").read_text()
+
+
 async def test_the_programs_own_metadata_is_no_announcement(server: CoordinatorProcess) -> None:
     async with contextlib.AsyncExitStack() as stack:
         port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
