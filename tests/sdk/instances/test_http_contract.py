@@ -211,7 +211,9 @@ def test_the_adapter_keeps_no_connections_to_instances_of_earlier_deployments(mo
         lab.add(caller, "billing", steady)
         for service in ("web", "billing"):
             caller.request("GET", f"http://{service}/")
-        clock[0] += 3600
+        while clock[0] <= requests_adapter.IDLE_SECONDS:
+            clock[0] += 3
+            caller.request("GET", "http://billing/")
         lab.add(caller, "web", new)
         for service in ("billing", "web", "billing"):
             caller.request("GET", f"http://{service}/")
