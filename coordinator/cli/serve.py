@@ -408,7 +408,7 @@ def _tune_allocator() -> None:
     clients would then leave it holding many times the memory that is in use.
 
     A new mapping costs a page fault for every 4 KiB, which is more than copying them. So the heap
-    keeps some spare room, in which glibc places the short-lived copies of a large message instead.
+    gets spare room whenever it grows or shrinks. While that lasts, it holds large blocks too.
 
     Small freed blocks are still kept for reuse, so memory usage can stay high after a peak.
     """

@@ -30,6 +30,23 @@ serve.memory_limit.warn_if_too_low = print
 serve.serve(Config(quota_backend_bytes=1234567))
 """
 
+LARGE_BLOCKS = """
+import resource
+from coordinator.cli import serve
+
+def page_faults():
+    return resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+
+serve._tune_allocator()
+small_blocks = [b"x" * size for size in [4096] * 8192]
+del small_blocks  # The heap has now grown and shrunk, as it does in a member.
+for size in [512 << 10] * 2:
+    before = page_faults()
+    block = b"x" * size
+    del block
+print(page_faults() - before)
+"""
+
 
 @pytest.mark.parametrize(
     ("groups", "root", "files", "warns"),
@@ -77,19 +94,7 @@ def test_startup_checks_the_limit_and_collects_garbage() -> None:
 
 
 @pytest.mark.medium
-@pytest.mark.process
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs the allocator of glibc")
-async def test_large_answers_reuse_the_same_pages(server, client) -> None:
-    """Every copy of this answer would otherwise cause 128 page faults."""
-
-    def page_faults() -> int:
-        status = Path(f"/proc/{server.pid}/task/{server.pid}/stat").read_text()
-        return int(status.rpartition(")")[2].split()[7])
-
-    await client.kv.put("large", bytes(512 << 10))
-    faults = []
-    for _ in range(20):
-        before = page_faults()
-        await client.kv.get("large")
-        faults.append(page_faults() - before)
-    assert sorted(faults)[10] < 32
+def test_a_large_block_reuses_the_pages_of_the_previous_one() -> None:
+    """Without spare room in the heap, each of these blocks causes 128 page faults."""
+    assert int(subprocess.check_output([sys.executable, "-c", LARGE_BLOCKS], timeout=60)) < 32
