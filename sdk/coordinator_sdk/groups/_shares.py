@@ -161,7 +161,8 @@ class _LoopMember(ShareMember):
 
     def _must_hand_over(self) -> bool:
         instances = self._instances
-        if self.held and self._group_state.members == 1:
+        # This also holds outside the group: at the start, and after the last participant's loss.
+        if self._group_state.members <= 1:
             return instances.are_all([HOST_DRAINING])
         return instances.is_leaving or instances.are_all(WITHDRAWN)
 

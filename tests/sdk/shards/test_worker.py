@@ -125,6 +125,36 @@ async def test_a_share_hands_over_once_it_has_a_successor(
     await sizes([first, second], 2, 2)
 
 
+async def test_the_last_share_returns_after_a_loss_in_maintenance(world: World) -> None:
+    owner = await world.owner()
+    start_loop(world, owner)
+    await sizes([owner], 4)
+    await change_status(world, owner, "maintenance", "an operator")
+    before = owner.parts[0]
+    await world.client.sessions.end(owner.registration.session.id)
+    await until(lambda: len(owner.parts) == 4 and owner.parts[0] is not before)
+
+
+async def test_a_share_that_starts_in_maintenance_works_until_it_has_a_successor(
+    world: World,
+) -> None:
+    first, second = await world.owner(), await world.owner()
+    await change_status(world, first, "maintenance", "an operator")
+    start_loop(world, first)
+    await sizes([first], 4)
+    start_loop(world, second)
+    await sizes([first, second], 0, 4)
+
+
+async def test_a_share_that_starts_in_maintenance_leaves_the_parts_to_others(world: World) -> None:
+    healthy, withdrawn = await world.owner(4), await world.owner()
+    await sizes([healthy], 4)
+    await change_status(world, withdrawn, "maintenance", "an operator")
+    async with withdrawn.client.groups.share(world.name, 4) as share:
+        assert not await anext(share)
+        assert (await world.client.groups.get(world.name)).members == 1
+
+
 async def test_one_share_keeps_the_parts_if_all_drain_at_once(world: World) -> None:
     owners = [await world.owner(), await world.owner()]
     for owner in owners:
