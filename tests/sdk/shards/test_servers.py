@@ -178,3 +178,7 @@ async def test_the_programs_own_metadata_is_no_announcement(server: CoordinatorP
         first = workers[0].registration
         await until(lambda: first.state == "standby" and first._listed)
         assert not workers[0]._has_unreachable_parts(first)
+        # The owner is the first to make an update that every worker makes.
+        await workers[1].registration.update(metadata={"shards:loaded": "12", "leader:zone": "a"})
+        await until(lambda: "shards:loaded" in first._listed.metadata)
+        assert not workers[0]._has_unreachable_parts(first)
