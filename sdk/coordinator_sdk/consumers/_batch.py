@@ -177,6 +177,11 @@ class ReceivedBatch:
             self.loop.call_soon(self.flush)
         return self._next_request
 
+    def report_starts(self) -> None:
+        """Report in this turn the starts that wait for another request, if there are any."""
+        if any(message.report_at < math.inf for message in self.messages.values()):
+            self._request()
+
     def report(
         self,
         *,
