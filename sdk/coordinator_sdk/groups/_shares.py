@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, Self
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import crash_error, note_failure
 from .._connection.losses import LossEvent, is_handled
-from .._grants.ticket import may_ask_again
+from .._grants.ticket import HELD, may_ask_again
 from .._parts.callback_stream import wait_for_item
 from .._workers.own_instances import HOST_DRAINING, OwnInstances
 from ..errors import CoordinatorError, NotHeld
 from ..locks import Lock
-from ..protocol.groups import GroupFollow, part_owner
+from ..protocol.groups import GroupFollow, GroupState, part_owner
 from ..protocol.services import DRAINING, MAINTENANCE
 from ..protocol.tickets import _TICKET_WITH_PARTS
 from ._participant import GroupMember
@@ -161,10 +161,15 @@ class _LoopMember(ShareMember):
 
     def _must_hand_over(self) -> bool:
         instances = self._instances
-        # This also holds outside the group: at the start, and after the last participant's loss.
+        # This also holds outside the group: at the start, and after a loss.
         if self._group_state.members <= 1:
             return instances.are_all([HOST_DRAINING])
         return instances.is_leaving or instances.are_all(WITHDRAWN)
+
+    def _lose(self, reason: str) -> None:
+        if self._state == HELD:  # The others may be lost too, so it must not count on them.
+            self._group_state = GroupState(0)
+        super()._lose(reason)
 
     async def _withdraw(self) -> None:
         """Leave in turn; participants that drain at once would each count on the others."""

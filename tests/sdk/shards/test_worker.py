@@ -135,6 +135,25 @@ async def test_the_last_share_returns_after_a_loss_in_maintenance(world: World) 
     await until(lambda: len(owner.parts) == 4 and owner.parts[0] is not before)
 
 
+async def test_a_share_that_is_lost_before_its_handover_returns_if_it_is_the_last(
+    world: World,
+) -> None:
+    owner = await world.owner()
+    # With this TTL, the registration has another session.
+    async with owner.client.groups.share(world.name, 4, ttl=17) as share:
+        parts = await anext(share)
+        async with world.client.groups.share(world.name, 4) as other:
+            await anext(other)
+            await parts.changed.wait()
+            await change_status(world, owner, "maintenance", "an operator")
+            await world.client.sessions.end(parts[0].session.id)
+            await parts[0].lost.wait()
+        assert not await anext(share)
+        async with asyncio.timeout(10):
+            while len(await anext(share)) < 4:
+                pass
+
+
 async def test_a_share_that_starts_in_maintenance_works_until_it_has_a_successor(
     world: World,
 ) -> None:
