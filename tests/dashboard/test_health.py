@@ -101,6 +101,8 @@ def test_a_crashed_process_stays_on_every_page(
             tab.go(panel)
             first = tab.content.locator("tbody tr").first
             expect(first).to_contain_text(re.compile(text, re.DOTALL))
+            tab.page.get_by_role("searchbox").fill(text.split(".*")[1])
+            expect(tab.content.locator("tbody tr")).to_have_text([re.compile(text, re.DOTALL)])
     tab.go("overview")
     with client.services.register("web"), client.elections.lead("reports"):
         expect(tab.fact("issues")).to_have_text("No issues.")

@@ -9,7 +9,7 @@
   import { place } from "../../state/place.svelte";
   import { withVanishedElections, type Listed } from "../../state/vanished.svelte";
   import Grants from "../../ui/Grants.svelte";
-  import Loss from "../../ui/Loss.svelte";
+  import Loss, { lossText } from "../../ui/Loss.svelte";
   import type { Column } from "../../ui/table";
 
   const VALUE_MAX = 400;
@@ -43,7 +43,7 @@
     {
       title: "Leader",
       value: leaderText,
-      text: leaderText,
+      text: (election) => (election.loss ? lossText(election.loss) : leaderText(election)),
       cell: leadership,
       note: ({ leader, loss }) => (leader ? ownerNote(leader) : loss ? `Last leader: ${loss.last}` : ""),
     },
