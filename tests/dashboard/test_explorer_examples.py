@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import embedded
 from tests.dashboard.browser import tab_of
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -85,10 +86,27 @@ def reader(browser, server):
         yield made
 
 
-def test_sessions_and_services(reader, server):
+def find_a_leader(reader, client):
+    """Let the page find the instance of a program that leads the example's election."""
+    with (
+        client.services.register("example", address="127.0.0.1", port=8000),
+        client.elections.lead("example") as term,
+        ThreadPoolExecutor() as pool,
+    ):
+        pool.submit(term.serve)
+        try:
+            url = f"{client.endpoint}/v1/services/example/owner?leader=example"
+            block_until("the leader serves", lambda: httpx.get(url, trust_env=False).is_success)
+            assert reader.send("services_owner").json()["port"] == 8000
+        finally:
+            term.resign()
+
+
+def test_sessions_and_services(reader, server, client):
     """The example's session outlasts nine minutes of reading."""
     server.clock.advance(9 * 60)
     reader.send("sessions_keepalive", "services_register", "services_keepalive")
+    find_a_leader(reader, client)
     reader.send_reads("Sessions")
     reader.send_reads("Services")
     reader.send("services_set_status", "services_deregister", "sessions_close")
@@ -144,8 +162,9 @@ def test_topics(reader, client):
             client.topics.publish("orders.created", "{}")
         reader.ids["token"] = reader.send(f"consumers_{take}").json()["token"]
         reader.send(f"consumers_{finish}")
-    reader.ids["ids"] = []
+    reader.ids["ids"] = ["1.0"]  # An ID that names no dead letter is skipped.
     reader.send("consumers_replay", "consumers_drop", "consumers_rewind")
+    reader.send("consumers_replay_all", "consumers_drop_all")
     reader.send_reads("Topics")
     reader.send("consumers_remove")
     client.topics.publish("example", "{}", id="later", delay=3600)

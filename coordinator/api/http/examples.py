@@ -42,6 +42,9 @@ def complete_example(operation: dict[str, Any], schemas: dict[str, Any]) -> None
     for parameter in operation.get("parameters", ()):
         if parameter.get("required"):
             _complete_parameter(parameter)
+        elif parameter["name"] == "leader":
+            parameter["example"] = _NAMES["name"]
+            parameter["description"] += " Its leader must have called `serve()`."
     if body := operation.get("requestBody"):
         _complete_body(body, schemas)
         if step := _PREREQUISITES.get(operation["operationId"]):
