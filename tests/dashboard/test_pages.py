@@ -300,12 +300,13 @@ def test_the_subscribers_of_another_member_are_one_click_away(
 
 
 def test_a_long_list_is_loaded_completely(browser: Browser, cluster: ClusterProcess) -> None:
-    """A list that spans several pages of answers is complete, and its last item is found."""
+    """A list that spans several pages of answers can be loaded, and its last item is found."""
     topics = [f"t{number:04}" for number in range(1100)]
     with Client(*cluster.urls, namespace="long") as client, ThreadPoolExecutor(32) as pool:
         list(pool.map(lambda topic: client.topics.publish(topic, b"x"), topics))
     with tab_of(browser, cluster.urls[0]) as tab:
         tab.open("topics", query="?namespace=long")
+        tab.content.get_by_role("button", name="Load all").click()
         tab.shows("1,100 topics")
         tab.page.get_by_role("searchbox").fill(topics[-1])
         tab.shows(topics[-1])

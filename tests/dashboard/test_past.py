@@ -46,7 +46,7 @@ def test_pages_show_the_past_as_the_sdk_reads_it(
         for one in client.services.discover("orders", statuses=["*"], revision=then):
             tab.shows(one.instance, f"{one.address}:{one.port}")
         tab.go("locks", "nightly")
-        tab.shows("Waiting for", "second")
+        tab.shows("Waiting since", "second")
         tab.go("locks")
         tab.shows("nightly")
         tab.lacks("late")
