@@ -166,7 +166,10 @@ async def _attempt(cluster: Cluster, fault: str, seconds: float) -> list[dict[st
             for probe in clients.probes:
                 stack.callback(probing.create_task(probe.run(), context=clients.context).cancel)
         await asyncio.sleep(WARM_UP_SECONDS)
-        placed = await asyncio.gather(*(clients.are_in_place() for clients in routes))
+        # A call may set the client's timer, which must stay behind the firewall.
+        placed = await asyncio.gather(
+            *(asyncio.create_task(one.are_in_place(), context=one.context) for one in routes)
+        )
         if not all(placed) or await cluster.member_in_role("leader") != leader:
             return []
 
